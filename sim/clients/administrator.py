@@ -105,12 +105,12 @@ class Administrator:
         _Order(self._app, self._session, self._begin(subject, body), _Request(subject, body, done)).send()
 
     def watch(self, consumer: str) -> None:
-        """Start recording the ack floor of ``stream/consumer`` every ``FLOOR_EVERY_NS`` nanoseconds."""
+        """Start recording a consumer's ack floor every ``FLOOR_EVERY_NS``. ``consumer`` is ``STREAM/NAME``."""
         subject = f"$JS.API.CONSUMER.INFO.{consumer.replace('/', '.')}".encode()
         self._session.request(subject, b"", partial(self._seen, consumer), timeout_ns=API_TIMEOUT_NS)
 
     def undone(self) -> list[str]:
-        """Describe each queued request that has not succeeded. The first description includes the last error."""
+        """Return a description of each queued request that has not succeeded, with the last error for the first one."""
         return [
             f"{request.subject} never succeeded" + (f": {self._last_error}" if number == 0 else "")
             for number, request in enumerate(self._requests)
@@ -137,8 +137,8 @@ class Administrator:
         if isinstance(answer, MsgReceived) and not no_responders(answer):
             response = read_response(answer.payload)
             if response.error is None or (self._in_doubt and response.error.description.startswith(_TAKEN)):
-                # A name conflict counts as success if an unanswered attempt created the stream, which was later
-                # updated.
+                # If an earlier attempt timed out, it may have created the stream. Treat "name already in use" as
+                # success in that case.
                 self._app.history.complete(self._session.name, self._operation, Outcome.OK)
                 self._operation = 0
                 self._in_doubt = False
@@ -191,7 +191,7 @@ class _Order:
                 self._request.done()
                 return
             error = response.error.description
-            self._in_doubt |= error == table.NOT_ENABLED_FOR_ACCOUNT.text  # the leader may have JetStream enabled
+            self._in_doubt |= error == table.NOT_ENABLED_FOR_ACCOUNT.text  # the leader may still have applied it
             if response.error.code != _UNAVAILABLE:
                 self._end(Outcome.UNKNOWN if self._in_doubt else Outcome.FAIL, error)
                 return

@@ -1,8 +1,8 @@
 """Simulated applications: publishers, and workers that pull and acknowledge messages.
 
-These clients behave like the official NATS clients. Publishers use message IDs and retries, and workers use expiring
-pull requests and double acks. If a client cannot determine whether an operation succeeded, it records the outcome as
-unknown.
+The simulated applications behave like the official NATS clients. Publishers use message IDs and retries, and workers
+use expiring pull requests and double acks. If a client cannot determine whether an operation succeeded, it records the
+outcome as unknown.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class Publisher:
         self._app = app
         self._action = action
         self._subject = (action.subject or f"{action.stream.lower()}.new").encode()
-        self._client = action.client  # this and the following fields are cached because they are read often
+        self._client = action.client  # the action's fields are copied here because they are read often
         self._stream = action.stream
         self._last = action.count
         self._padding = action.padding
@@ -151,7 +151,7 @@ class Worker:
         self._consumer = f"{action.stream}/{action.consumer}"
         self._session = app.session(action.client, self._begin, number)
         self._puller = Puller(app, action, self._session, self._take, turn)
-        self._free_at: Nanos = 0  # when the worker will have processed all received messages
+        self._free_at: Nanos = 0  # the time at which the worker finishes processing its received messages
 
     def start(self) -> None:
         """Connect to a server and start pulling messages."""

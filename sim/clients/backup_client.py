@@ -49,7 +49,7 @@ class _Response(msgspec.Struct, frozen=True):
 
 @final
 class BackupClient:
-    """A client that takes and restores one backup. ``start`` blocks while simulated time advances."""
+    """A client that backs up a stream and restores it. ``start`` blocks while the simulation keeps running."""
 
     def __init__(self, app: Application, action: Backup, number: int) -> None:
         self._app = app
@@ -104,7 +104,7 @@ class BackupClient:
         for _ in range(self._action.damaged):
             self._restore_damaged(taken, backup)
         restored = read(self._upload(taken, backup), _Response, "the final restore request")
-        lasts = not taken.config.get("max_age") and taken.config.get("retention") == "limits"  # else messages expire
+        lasts = not taken.config.get("max_age") and taken.config.get("retention") == "limits"  # no message removal
         wanted = taken.state if self._action.consumers else replace(taken.state, consumer_count=0)
         try:
             if lasts and restored.state != wanted:
@@ -122,7 +122,7 @@ class BackupClient:
         """Check that restoring a truncated backup, or a backup with a flipped bit, fails and creates no stream."""
         at = self._rng.between(_FIRST_BLOCK, len(backup) - 1)
         flipped = bytes([backup[at] ^ 1 << self._rng.below(8)]) + backup[at + 1 :]
-        is_cut = self._action.compressed or self._rng.below(2) == 0  # a flip may leave compressed data valid
+        is_cut = self._action.compressed or self._rng.below(2) == 0  # a bit flip may go unnoticed in S2 data
         answer = self._upload(taken, backup[:at] + (b"" if is_cut else flipped))
         if error_code(answer) != table.STREAM_RESTORE.code:
             raise UnexpectedResponseError(f"an error for a backup that is corrupt at byte {at}", answer.decode())

@@ -1,7 +1,7 @@
 """A client that sends conflicting API requests for the same streams over several connections at once.
 
-The client does not wait for responses. Regardless of which requests succeed, no server may crash, and the remaining
-streams must still work.
+The client sends each API request without waiting for earlier responses. Whichever of the conflicting requests succeed,
+no server may crash, and the streams that still exist must work.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ Request: TypeAlias = tuple[str, Object]
 TAGS: Final = ("east", "west")
 """The placement tags that generated stream configurations sometimes require."""
 TIMEOUT_NS: Final[Nanos] = 10 * SECOND
-"""The time allowed for all streams to become usable once the final check starts."""
+"""The time within which all streams must become usable after the conflicting requests have ended."""
 _CONNECTIONS: Final = 3
 _STREAMS: Final = ("M1", "M2")
 _CONSUMERS: Final = ("a", "b")
@@ -64,7 +64,7 @@ class _RequestGenerator:
         return f"{stream.lower()}.{self.one(_CONSUMERS)}", {"at": self._now()}
 
     def _config(self, stream: str) -> Object:
-        """Generate a random stream configuration, whose subjects sometimes overlap with those of the other stream."""
+        """Generate a random stream configuration, whose subjects sometimes overlap with another stream's."""
         subjects = [f"{stream.lower()}.*", *self.one(([], [], ["both.*"]))]
         replicas = self.one([number for number in (1, 2, 3, 3) if number <= len(self._servers)])
         more: Sequence[Object] = (
@@ -127,9 +127,9 @@ class _RequestGenerator:
 
 @final
 class ConcurrentAdmin:
-    """A client that sends rounds of conflicting requests, then checks that the remaining streams work.
+    """A client that sends rounds of conflicting API requests, then checks that the surviving streams work.
 
-    ``start`` blocks while simulated time advances.
+    The ``start`` method blocks while the rest of the simulation keeps running.
     """
 
     def __init__(self, app: Application, action: Meddle, number: int) -> None:
@@ -143,7 +143,7 @@ class ConcurrentAdmin:
         self._said = sha256()
 
     def start(self) -> None:
-        """Send the conflicting requests and record a digest of the responses, then record whether the streams work."""
+        """Send the conflicting API requests, record a hash of the responses, and check that the streams work."""
         world, action = self._app.world, self._action
         since = world.now
         for number, session in enumerate(self._sessions):
@@ -208,9 +208,10 @@ class ConcurrentAdmin:
         return wrong
 
     def _last_change(self) -> tuple[str, ...]:
-        """Make final changes to a stream without concurrent requests, and return any failure.
+        """Test a leader change, a peer removal and a deletion on one stream, and return any failure.
 
-        If the run ends before the changes are complete, no failure is reported.
+        No other requests are sent during the test. If the simulation ends before the test is complete, no failure is
+        reported.
         """
         try:
             with suppress(RunOverError):

@@ -43,7 +43,7 @@ class Handler:
         self._consumer = f"{action.stream}/{action.consumer}"
         self._session = app.session(action.client, self._begin, number)
         self._puller = Puller(app, action, self._session, self._take, turn)
-        self._free_at: Nanos = 0  # when the client will have processed all received messages
+        self._free_at: Nanos = 0  # the time at which the client finishes processing its received messages
         self._in_hand: dict[Subject, Seq] = {}
 
     def start(self) -> None:
@@ -52,7 +52,7 @@ class Handler:
         self._session.open()
 
     def stop(self) -> None:
-        """Keep running, because the messages that are already stored still need to be processed."""
+        """Ignore the stop request, because the client must still consume the messages left in the stream."""
 
     def crash(self) -> None:
         """Crash the client, leaving its in-progress messages unacknowledged."""
@@ -115,11 +115,11 @@ class Handler:
             self._go_on(reply)
 
     def _answer(self, reply: Subject, delivery: int) -> None:
-        """Acknowledge, nak, terminate or ignore a processed message, as the action specifies.
+        """Acknowledge, nak, terminate or ignore a processed message, as the client's configuration specifies.
 
-        A client eventually acknowledges a message that it has nak'd or forgotten, so that redelivery ends.
+        After a limited number of naks or missed acks, the client acknowledges the message so that redelivery ends.
         """
-        if reply not in self._in_hand:  # a server that lost the delivery record has sent the same delivery twice
+        if reply not in self._in_hand:  # a duplicate delivery from a server that lost its delivery state
             return
         seq, first = self._in_hand.pop(reply), delivery == 1
         kind: Reply = "ack"

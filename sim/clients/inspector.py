@@ -89,7 +89,7 @@ class Inspector:
         self._ask()
 
     def stop(self) -> None:
-        """Keep running, because info requests do not modify any state."""
+        """Ignore the stop request, because polling for stream and consumer info does not modify any state."""
 
     def crash(self) -> None:
         """Crash the client."""
@@ -152,7 +152,7 @@ class Inspector:
         self._app.history.add(reported)
 
     def _payload(self, answer: Answer) -> bytes:
-        """Return the response payload, or an empty JSON object if there is none. Switch servers after a timeout."""
+        """Return the response payload, or ``{}`` if no response arrived. Switch servers after a timeout."""
         if answer is NoAnswer.TIMED_OUT:
             self._session.move_on()
         return answer.payload if isinstance(answer, MsgReceived) and not no_responders(answer) else b"{}"

@@ -1,4 +1,4 @@
-"""Connects the conformance oracle to simulated servers, using the same interface as for real sockets."""
+"""Connects the conformance test runner to simulated servers, through the same interface as for real sockets."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from sim.clients.requester import RunOverError
 from sim.world.scheduler import Line
 
 _DOWN_NS: Final[Nanos] = 200 * MILLISECOND
-"""How long a server stays down when a conformance vector restarts it."""
+"""How long a server stays down when a conformance test restarts it."""
 _RECOVERY_NS: Final[Nanos] = 3 * SECOND
-"""The time that servers get to recover after a conformance vector has stopped any of them."""
+"""The time allowed for recovery after a conformance test has stopped one or more servers."""
 
 
 @final
 class _Call:
-    """One named connection of a conformance vector."""
+    """One of the named client connections that a conformance test opens."""
 
     def __init__(self, name: str, conn: str, arrived: list[Arrival]) -> None:
         self.name = name
@@ -41,10 +41,10 @@ class _Call:
 
 @final
 class SimulatedLink(Link):
-    """One client's connections to simulated servers. Blocking calls let the rest of the simulation run.
+    """One client's connections to simulated servers. The simulation keeps running while a call blocks.
 
-    ``names`` maps the server names in a cluster vector to simulated servers. All other vectors use the server at index
-    ``number``.
+    ``names`` maps the server names used in a cluster conformance test to simulated servers. A conformance test that
+    names no servers connects to the server at index ``number``.
     """
 
     def __init__(self, app: Application, client: str, names: dict[str, str], number: int) -> None:
@@ -82,7 +82,7 @@ class SimulatedLink(Link):
         self._pause(takes)
 
     def close_all(self) -> None:
-        """Close all connections, and restart any servers that this link stopped."""
+        """Close all connections, and restart any servers that the conformance test stopped."""
         for conn in list(self._lines):
             self.close(conn)
         for server in self._ended:

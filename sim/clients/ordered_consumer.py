@@ -1,7 +1,7 @@
 """An ordered consumer like those in NATS client libraries, which reads a stream in order and recovers from gaps.
 
-The client sends no acknowledgements. If it detects a missing delivery or a silent server, the client creates a new
-consumer that starts after the last message received.
+An ordered consumer does not acknowledge messages. If the client detects a missing delivery or an unresponsive server,
+it creates a new consumer that starts after the last message received.
 """
 
 from __future__ import annotations
@@ -52,7 +52,7 @@ class OrderedConsumer:
         self._session.open()
 
     def stop(self) -> None:
-        """Keep running, because reading does not modify the stream."""
+        """Ignore the stop request, because an ordered consumer does not modify the stream."""
 
     def crash(self) -> None:
         """Crash the client. After a restart, the client resumes from the last message that it received."""

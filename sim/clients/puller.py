@@ -19,12 +19,12 @@ LATE_NS: Final[Nanos] = PULL_EXPIRES_NS + SECOND
 """How long a client waits for a pull request to end before it pulls again."""
 _WRONG_PIN: Final = b"NATS/1.0 423"
 _MORE_PENDING: Final = 3
-"""The amount by which ``min_pending`` increases for each successive client in an overflow priority group."""
+"""In an overflow priority group, each client's ``min_pending`` exceeds the previous client's by this amount."""
 
 
 @final
 class Turn(NamedTuple):
-    """A client's position in its consumer's priority group. The client at position 0 is always eligible."""
+    """A client's position in its consumer's priority group. The first client pulls without any threshold."""
 
     policy: str = ""
     group: str = ""
@@ -45,7 +45,7 @@ class Turn(NamedTuple):
 
 
 ALONE: Final = Turn()
-"""The position used for a consumer that has no priority groups."""
+"""The placeholder priority group position for a client whose consumer has no priority groups."""
 
 
 @final
@@ -69,7 +69,7 @@ class Puller:
         self._pulls = 0
         self._received = 0
         self.asked = 0
-        """The number of the pull request to which incoming messages belong."""
+        """The serial number of the latest pull request, to which received messages are attributed."""
         self._heard = True
 
     def pull(self) -> None:
@@ -118,7 +118,8 @@ class Puller:
     def _late(self, pulls: int) -> None:
         """Handle a pull request that has neither completed nor expired in time.
 
-        If the server has sent anything for the request, pull again. Otherwise, switch to the next server.
+        If the server has sent any message or status for the overdue pull request, pull again. If the server has sent no
+        response at all, switch to the next server.
         """
         if pulls != self._pulls:
             return

@@ -1,7 +1,7 @@
 """Records a history from a real cluster, by running the simulator's clients while killing the stream leader.
 
-Any cluster that implements the JetStream API can be recorded. At the end, the recorder connects to each server in turn
-and reads that server's copy of the stream with direct gets.
+The recorder works with any cluster that implements the JetStream API. At the end of a recording, the recorder connects
+to each server in turn and reads that server's copy of the stream with direct gets.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from sim.plans.actions import STREAM, AddStream, clients_of, usual
 KILL_AT_NS: Final[Nanos] = 5 * SECOND
 DOWN_NS: Final[Nanos] = 4 * SECOND
 QUIET_NS: Final[Nanos] = 22 * SECOND
-"""How long clients keep running after the killed server restarts. This exceeds the checkers' election time limit."""
+"""How long clients keep running after the killed server restarts, which is longer than an election may take."""
 READ_NS: Final[Nanos] = 60 * SECOND
 """The time limit for reading one server's copy of the stream."""
 

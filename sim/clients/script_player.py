@@ -1,7 +1,8 @@
-"""A client that plays conformance scripts against simulated servers and compares the responses with a reference.
+"""A client that plays conformance scripts against simulated servers and checks their responses.
 
-The reference is a single in-memory refjs server, with no replication, disk latency or restarts. For generated cases and
-the first few random traces, the reference is itself checked against recorded responses that nats-server confirmed (see
+The expected responses come from a reference server, which is a single in-memory refjs server with no replication, disk
+latency or restarts. The reference server's responses are in turn compared with recorded responses that were verified
+against nats-server. Recorded responses exist for the generated test cases and the first few random traces (see
 ``refjs.conform.families.recorded``).
 """
 
@@ -47,7 +48,7 @@ _TOLERANCE_MS: Final = 30
 _TOLERANCE_OF_CLUSTERS_MS: Final = 250
 """The timing tolerance for clusters, whose server clocks can be off by up to 100 ms."""
 _RECOVERY_MS: Final = 3_000
-"""The time that a cluster gets to elect leaders after a restart, or to copy messages between streams."""
+"""The time allowed for a cluster to elect leaders after a restart, or to update mirrors and sources."""
 _SURVIVING: Final = 3
 """The minimum number of replicas that a stream needs to survive the loss of one replica."""
 _PREFIXES: Final = 1_000_000
@@ -89,7 +90,7 @@ class ScriptPlayer:
         actual = anywhere(self._heard(longer), restarts=restarts)
         known = recorded().get(key_of(baseline)) if restarts == has_restarts(baseline) else None
         reported: tuple[str, ...] = ()
-        if not self._is_standalone or known != digest_of(actual):  # a matching digest needs no reference run
+        if not self._is_standalone or known != digest_of(actual):  # skip the reference server on a match
             expected = anywhere(try_here(baseline), restarts=restarts)
             actual = actual if self._is_standalone else up_to(faulted.end, actual, expected)
             reported = self._difference(baseline, expected, actual, known)
@@ -99,24 +100,24 @@ class ScriptPlayer:
     def _difference(
         self, baseline: Trace, expected: Observations, actual: Observations, known: str | None
     ) -> tuple[str, ...]:
-        """Describe the first difference from the reference or from the recorded digest ``known``.
+        """Describe how the simulated responses differ from the reference server's or from the recorded responses.
 
-        Return an empty tuple if the responses match.
+        ``known`` is the hash of the recorded responses. Return an empty tuple if the responses match.
         """
         mismatch = compare(expected, actual, _TOLERANCE_MS if self._is_standalone else _TOLERANCE_OF_CLUSTERS_MS)
         if mismatch is None:
             is_new = known is not None and known != digest_of(actual)
             return ("an unknown step", "the recorded nats-server responses", "different responses from refjs") * is_new
         if has_short_waits(baseline) and not steady(baseline):
-            return ()  # the script is too timing-sensitive for simulated network, disk and commit delays
+            return ()  # the script's timeouts are too short to tolerate simulated network and disk delays
         if known is None and mismatch.lane.startswith("direct") and has_a_mirror(baseline):
             return ()
         return mismatch.lane + mismatch.place, *(json.dumps(each)[:_REPORTED_MAX] for each in mismatch[2:])
 
     def _pair(self, trace: Trace) -> _Pair:
-        """Return the reference and simulated versions of a script.
+        """Return two versions of a script, one for the reference server and one for the simulated servers.
 
-        Pauses for cluster recovery are inserted only into scripts that do not depend on timing.
+        Pauses that let the cluster recover are inserted only into scripts that do not depend on timing.
         """
         action, need = self._action, Need.TIME if has_short_waits(trace) else need_of(trace)
         if not self._is_standalone and need is Need.NOTHING:
@@ -135,10 +136,10 @@ class ScriptPlayer:
         return _Pair(*(with_pauses(trace, positions, takes, restarts=restarts) for restarts in (False, True)))
 
     def _unplugged(self, trace: Trace) -> Sequence[str]:
-        """Return the servers that should lose power at a restart.
+        """Return the servers that should lose power when the script restarts the servers.
 
-        A standalone server keeps its power if the script uses consumers, because delivery state is not guaranteed to
-        survive a power failure.
+        If the script uses consumers, a standalone server is restarted without a power failure. A standalone server does
+        not guarantee that consumer delivery state survives a power failure.
         """
         servers = self._app.servers
         if self._action.ending is Ending.POWER:
@@ -150,7 +151,7 @@ class ScriptPlayer:
     def _heard(self, trace: Trace) -> Observations:
         """Play a trace against the simulated servers and return their responses."""
         link = SimulatedLink(self._app, self._action.client, {}, self._number)
-        prefix = f"xsmq{link.now() // MILLISECOND % _PREFIXES:06d}"  # same length as the reference's prefix
+        prefix = f"xsmq{link.now() // MILLISECOND % _PREFIXES:06d}"  # as long as on the reference server
         wipe = self._action.ending is Ending.LOST_DISK
 
         def restart(step: Restart) -> None:

@@ -1,4 +1,4 @@
-"""Adapts conformance scripts for simulation by adding replicas and restarts, which must not change the results."""
+"""Adapts conformance scripts for simulation by adding replicas and restarts, which must not change any response."""
 
 from __future__ import annotations
 
@@ -39,8 +39,9 @@ _IN_MEMORY: Final = re.compile(
 _OF_ONE_SERVER: Final = re.compile(rb'"async"|num_replicas|"placement"|\{@| 0 0 1 JAN|(LEADER|PEER|SERVER|META)\.')
 """Matches requests to which a cluster responds differently from a standalone server.
 
-A cluster has replicas and leaders, and its clocks differ from the client's clock. A cluster restart also takes long
-enough to trigger a message schedule set for the first minute of the year, which is when every run starts.
+A cluster reports replicas and leaders, and the clocks of its servers differ from the client's clock. The pattern also
+matches message schedules that fire at midnight on 1 January. Every simulation starts at midnight on 1 January, so a
+slow cluster restart could trigger a schedule set for that minute.
 """
 
 
@@ -67,7 +68,10 @@ def kinds() -> Sequence[Sequence[str]]:
 
 
 def similar_cases(name: str) -> Sequence[str]:
-    """Return the names of all cases that share the named case's title, or just ``name`` for other scripts."""
+    """Return the names of all generated cases with the same title as case ``name``.
+
+    If ``name`` is not a generated case, the returned list contains only ``name``.
+    """
     return next((names for names in kinds() if name in names), [name])
 
 
@@ -123,7 +127,7 @@ def configured(trace: Trace, config: Mapping[str, Json]) -> Trace:
 
 
 def rests(trace: Trace) -> list[int]:
-    """Return the indexes of the steps that expect all background work to have finished."""
+    """Return the indexes of the script steps that assume the server has finished all background work."""
     return [
         position
         for position, step in enumerate(trace.steps)
@@ -132,9 +136,10 @@ def rests(trace: Trace) -> list[int]:
 
 
 def safe_restart_points(trace: Trace, heard: Observations) -> list[int]:
-    """Return the indexes of the steps before which a restart must not change the responses in ``heard``.
+    """Return the positions in a script at which a server restart must not change any response.
 
-    A restart is safe if no pull request is waiting, no batch is open, and no memory-only state has been created.
+    ``heard`` holds the responses from a run without restarts. A restart is safe if no pull request is waiting, no
+    publish batch is open, and no memory-only state has been created.
     """
     written = [msgspec.json.encode(step) for step in trace.steps]
     batches = [position for position, step in enumerate(written) if _IN_BATCHES.search(step)]
@@ -161,9 +166,10 @@ def _waits(trace: Trace, heard: Observations) -> Iterator[tuple[int, int]]:
 
 
 def up_to(end: int, heard: Observations, expected: Observations) -> Observations:
-    """Return the messages received by time ``end``, plus any later messages that were expected but still missing.
+    """Return the messages received by time ``end``, plus any expected messages that arrived late.
 
-    Heartbeats carry no timestamp, so a heartbeat counts as late unless an on-time message follows it.
+    Idle heartbeats have no recorded arrival time. An idle heartbeat is treated as late unless it is followed by a
+    message that arrived on time.
     """
     kept: dict[str, list[Json]] = {}
     for lane, events in heard.items():

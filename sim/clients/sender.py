@@ -1,6 +1,7 @@
 """A client that publishes to its own stream using message TTLs, counters, schedules and fast batches.
 
-No checker models the effects of these features, but all replicas must still agree on the resulting state.
+No checker predicts the effects of TTLs, counters, schedules or fast batches, but all replicas must still agree on the
+stream's state.
 """
 
 from __future__ import annotations
@@ -22,11 +23,13 @@ from sim.plans.actions import Send
 
 _BATCH: Final = 5
 _FLOW: Final = 2
-"""The number of fast batch messages that each acknowledgement covers."""
+"""The number of messages in a fast-ingest batch that the server confirms with each acknowledgement."""
 _FIRST, _NEXT, _LAST = 0, 1, 2
 _SECRETS_KEPT: Final = 4
-"""The number of newer secret messages to publish before erasing a secret message, so that the message has left the
-in-memory cache. The remaining secret messages are erased when publishing ends.
+"""The number of recent messages that the secure-erase test leaves unerased while publishing continues.
+
+Delaying the erasure gives each message time to leave the server's in-memory cache. When publishing ends, the client
+erases the remaining test messages.
 """
 
 

@@ -1,7 +1,7 @@
 """A simulated NATS client session that uses the real wire protocol and fails over between servers.
 
-A session does not interpret a missing response. It reports a timeout or a broken connection to the application, which
-decides how to record the operation.
+If a request gets no response, the session does not decide whether the request failed. The session reports a timeout or
+a broken connection to the application, which decides how to record the operation.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ _REQUESTS_SID: Final = b"1"
 
 @unique
 class NoAnswer(Enum):
-    """The reason why a request got no response. Unless it was never sent, the request may still take effect."""
+    """The reason why a request got no response. A request that was sent may still take effect."""
 
     UNSENT = "not connected"
     TIMED_OUT = "timed out"
@@ -123,7 +123,7 @@ class Session:
         self._on_message: Callable[[MsgReceived], None] = _ignore
 
     def keep_apart(self, number: int) -> None:
-        """Give this session its own inbox prefix among the client's sessions. Call this method before ``open``."""
+        """Make the inbox prefix unique among the sessions of one client. Call this method before ``open``."""
         self._prefix += b"%d." % number
 
     def open(self) -> None:
@@ -166,10 +166,10 @@ class Session:
     def listen(self, on_message: Callable[[MsgReceived], None], subject: Subject = b"", queue: bytes = b"") -> Subject:
         """Replace the session's current subscription with a new one that calls ``on_message``.
 
-        The subscription lasts until the next call to ``listen`` or until the connection breaks. Stream messages are
-        delivered with their original subject, so only the subscription identifies their consumer. By default, the
-        session subscribes to a new inbox. Pass ``subject``, and optionally ``queue``, to share a subject with other
-        clients.
+        The subscription lasts until the next call to ``listen`` or until the connection breaks. JetStream delivers a
+        message with its original subject, so a client needs the subscription ID to tell which consumer sent it. By
+        default, the session subscribes to a new inbox. Pass ``subject``, and optionally ``queue``, to share a subject
+        with other clients.
         """
         if self._listening:
             self._send(wire.unsub(b"%d" % self._listening))
@@ -203,7 +203,7 @@ class Session:
         timeout_ns: Nanos,
         headers: bytes = b"",
     ) -> None:
-        """Send a request, and call ``done`` exactly once with the first response or the reason for its absence."""
+        """Send a request, and call ``done`` exactly once with the first response or the reason why none arrived."""
         if not self.usable:
             self.later(RECONNECT_NS, partial(done, NoAnswer.UNSENT))
             return

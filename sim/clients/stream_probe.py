@@ -19,7 +19,7 @@ from sim.world.scheduler import Scheduler
 ADVISORIES: Final = "$JS.EVENT.ADVISORY."
 _LOOK_NS: Final[Nanos] = 100 * MILLISECOND
 _SOON_NS: Final[Nanos] = 3 * SECOND
-"""The time within which a successful request must take effect."""
+"""The time within which the effect of a successful API request must become visible."""
 
 
 @final
@@ -187,7 +187,7 @@ class StreamProbe:
         _expect("the increase in the API request and error counts of the account", counted, (2, 1))
 
     def change(self) -> None:
-        """Force a leader change on one of the probe's streams, remove one of its peers, and delete the stream."""
+        """Force a leader change on a test stream, remove one of the stream's peers, and delete the stream."""
         names = [name for name in self._requester.granted("STREAM.NAMES", _Names).streams or () if name in self._own]
         if not names:
             return

@@ -1,7 +1,7 @@
-"""A client that runs conformance vectors, each of which tests rules from the rule catalogue.
+"""A client that runs conformance test vectors, each of which tests documented rules of NATS behaviour.
 
-``refjs conform`` runs the same vectors against real servers. This client runs them against simulated servers that have
-been subjected to faults, while other clients are active.
+``refjs conform`` runs the same test vectors against real servers. This client runs the test vectors against simulated
+servers that have been subjected to faults, while other clients are active.
 """
 
 from __future__ import annotations
@@ -24,14 +24,14 @@ from sim.histories.records import VectorPlayed
 from sim.plans.actions import Converse
 
 _NOT_HERE: Final = frozenset({"PRO-INF-001/1", "CLU-INF-001/1"})
-"""Vectors that expect server names and IDs which differ from those of simulated servers."""
+"""Test vectors that are skipped because they expect server names and IDs that simulated servers do not have."""
 _STANDALONE: Final = frozenset({"STR-CRT-007/1", "STR-CFG-016/1", "STR-API-016/1"})
-"""Vectors that apply only to a standalone server, because they expect replication errors or exact API counts."""
+"""Test vectors that need a standalone server, because they expect replication errors or exact API counts."""
 
 
 @cache
 def held_here() -> list[Entry]:
-    """Return the vectors that refjs must pass with the configuration of a simulated server."""
+    """Return the conformance test vectors that a simulated refjs server is expected to pass."""
     return [
         entry
         for entry in read()

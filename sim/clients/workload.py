@@ -1,6 +1,7 @@
-"""Executes a plan's client actions, using one administrator and the clients that the plan names.
+"""Runs the client actions in a simulation plan, using one administrator and the clients that the plan names.
 
-An action that uses a stream or consumer created by the plan waits until that stream or consumer exists.
+If a client action uses a stream or consumer that the simulation plan creates, the action waits until that stream or
+consumer exists.
 """
 
 from __future__ import annotations
@@ -83,7 +84,7 @@ class Workload:
         _check_streams(actions)
         self.streams = tuple(action for action in actions if isinstance(action, AddStream))
         self.stream = self.streams[0].stream if self.streams else STREAM
-        """The default stream for faults and actions that refer to "the leader"."""
+        """The stream whose leader is targeted when a fault or an action refers to "the leader"."""
         worked_on = [action for action in actions if isinstance(action, Pull | Work)]
         self.consumers = tuple(dict.fromkeys(f"{action.stream}/{action.consumer}" for action in worked_on))
         self.endpoints = (ADMINISTRATOR, *clients_of(actions))
@@ -152,7 +153,7 @@ class Workload:
                 self._begin(action)
 
     def _examine(self, action: Examination) -> None:
-        """Queue a blocking client, and run the queued clients one at a time while simulated time advances."""
+        """Queue a client that makes blocking calls, and run the queued clients one after another."""
         number = len(self._clients)
         if isinstance(action, Backup):
             self._vector_clients.append(BackupClient(self._app, action, number))

@@ -1,6 +1,6 @@
 """Clients that write concurrently, using conditional writes to shared keys or pipelined bursts of publishes.
 
-These clients never retry a write, because they cannot know whether the first attempt succeeded.
+The concurrent writers never retry a write, because they cannot know whether the first attempt succeeded.
 """
 
 from __future__ import annotations
@@ -20,9 +20,9 @@ from sim.plans.actions import Burst, Contend, KeyValue
 _TIMEOUT_NS: Final[Nanos] = 2 * SECOND
 _IN_DOUBT: Final = frozenset({409, 503})
 _MARKERS: Final = (b"", b"", b"DEL", b"", b"PURGE")
-"""The cycle of key-value operations.
+"""The sequence of key-value operations that a writer repeats.
 
-An empty marker is a put, DEL deletes a key, and PURGE also removes its history.
+An empty string stands for a put, ``DEL`` deletes a key, and ``PURGE`` also removes the key's earlier values.
 """
 
 A = TypeVar("A", bound=Burst | Contend | KeyValue)
@@ -47,7 +47,7 @@ class _Writer(Generic[A]):
         self._begin()
 
     def stop(self) -> None:
-        """Stop starting new rounds of writes."""
+        """Prevent the client from starting any further writes."""
         self._stopped = True
 
     def crash(self) -> None:

@@ -13,7 +13,7 @@ from sim.cluster.keys import Keys
 from sim.world.settings import AccountSettings, NewKey, ServerSettings, Settings
 
 OPERATOR: Final = UserConfig("operator", "secret")
-"""The operator's user in the system account."""
+"""The system account user that the simulated operator logs in as."""
 _CLIENT: Final = UserConfig("client", "secret")
 """The default user for connections that provide no credentials."""
 

@@ -26,7 +26,7 @@ _OF_THE_SYSTEM: Final = ("SERVER.", "META.", "ACCOUNT.")
 
 @final
 class Console:
-    """An API client that connects on demand from the administrator's network endpoint."""
+    """A JetStream API client for the simulated operator, which connects when it first sends a request."""
 
     def __init__(self, app: Application, dial: Callable[[Caller, str, str], Line]) -> None:
         """Create a console. ``dial`` takes a caller, a source endpoint and a server, and opens a connection."""

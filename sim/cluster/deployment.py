@@ -53,7 +53,10 @@ class Port:
         self.without_power = False
 
     def accept(self, connection: TcpConnection) -> bool:
-        """Accept a connection unless the server is down. The operating system accepts for a paused server."""
+        """Accept a connection unless the server is down.
+
+        A paused server still accepts connections, because the operating system completes the TCP handshake.
+        """
         if self._server.life is ProcessState.DOWN:
             return False
         self._last += 1
@@ -95,7 +98,7 @@ class Port:
             self._server.receive(ConnectionClosed(number))
 
     def drop_all(self, *, power: bool) -> None:
-        """Drop all connections. Clients are notified unless ``power`` is true, which indicates a power failure."""
+        """Drop all client connections. If ``power`` is true, the power has failed, so clients are not notified."""
         for connection in list(self._numbers):
             self._forget(connection)
             if power:
@@ -123,7 +126,7 @@ class Served(ABC):
         self._app = Application(world, self, history, setup.server_names, self)
         self._workload = Workload(self._app, actions)
         self._backends = {name: [name] for name in setup.server_names}
-        """For each address that clients know, the servers that the address resolves to in round-robin order."""
+        """The servers behind each address that clients connect to, in round-robin order."""
 
     @property
     @abstractmethod

@@ -1,7 +1,7 @@
 """Reproduces nats-server's log recovery bugs: skipping corrupt entries, and discarding or fabricating snapshots.
 
-These functions modify a simulated server's files, in refjs's storage format, just before the server boots. The core
-itself contains none of these bugs.
+Each recovery bug is simulated by modifying a server's files just before the server boots. The modified files use
+refjs's storage format. The production code of refjs contains none of the simulated recovery bugs.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from sim.world.disk import SimDisk
 
 
 def prepare(disk: SimDisk, group: str, peers: Peers, profile: Profile) -> None:
-    """Apply the profile's startup bugs to a group's log before the server boots."""
+    """Before a server boots, modify a Raft log to reproduce the recovery bugs of the emulated release."""
     known_bugs = profile.known_bugs
     if not known_bugs:
         return
@@ -26,7 +26,7 @@ def prepare(disk: SimDisk, group: str, peers: Peers, profile: Profile) -> None:
     wal = Wal(disk, name)
     recovery = wal.recover()
     if recovery.repaired or (recovery.damage is not None and recovery.damage.at == 0):
-        # refjs repairs a snapshot that is corrupt in one place, but releases with this bug did not.
+        # refjs can repair a snapshot with one corrupt spot, but some nats-server releases discarded it.
         if KnownBug.FORGET_SNAPSHOTS in known_bugs:
             _forget_snapshot(wal, before, peers)
     elif recovery.damage is not None and KnownBug.SKIP_HOLES in known_bugs:

@@ -1,8 +1,9 @@
 """Raft replicas that reproduce runtime data-loss bugs from nats-server releases.
 
 Each runtime bug listed in ``sim.cluster.profiles`` is a small class that hooks into the steps of the unmodified Raft
-implementation. The core has no switches for these bugs, and is not patched as it is for ``sim.mutants``. As a result, a
-bug can be enabled on a single server, can keep its own state, and also works with the compiled core.
+implementation. Unlike the bugs in ``sim.mutants``, the nats-server bugs need no patches or switches in the production
+code. A bug that is implemented as a hook can be enabled on a single server, can keep its own state, and also works in
+the compiled build.
 """
 
 from __future__ import annotations
@@ -25,8 +26,9 @@ from sim.world.replica import Asked, Due, Effect, Event, Forget, Heard, Ordered,
 _JUST_NOW: Final[Nanos] = SECOND
 """How long a deposed leader continues the work that it started as leader."""
 _CATCH_UP: Final[Nanos] = 10 * SECOND
-"""How long a follower depends on its leader after receiving a snapshot. nats-server fetches the snapshot's messages
-separately from the Raft log (NRG D6).
+"""How long a follower takes to fetch a snapshot's messages from the leader.
+
+nats-server transfers the messages that a snapshot covers separately from the Raft log (NRG D6).
 """
 _UNFETCHED: Final = "unfetched"
 """The file that holds a server's previous state while the server is still fetching a snapshot's content."""
@@ -36,7 +38,7 @@ _FLUSH: Final[Nanos] = 10 * MILLISECOND
 
 @final
 class BuggyReplica(Replica):
-    """A Raft replica that exhibits the known bugs of a profile."""
+    """A Raft replica that exhibits the known bugs of the nats-server release that it emulates."""
 
     __slots__ = ("_known_bugs", "_running", "claimed", "disk")
 
@@ -48,7 +50,7 @@ class BuggyReplica(Replica):
         ]
         self._running = False
         self.claimed = 0
-        """The term of a leader message that this server just sent while not being the leader, or 0 if there is none."""
+        """The term in which this server has just wrongly sent a message as leader, or 0 if it sent none."""
         for known_bug in self._known_bugs:
             known_bug.started()
 
@@ -109,7 +111,7 @@ class _BugBehaviour:
 
 @final
 class _SkipAfterSnapshot(_BugBehaviour):
-    """Skips the first entry after an installed snapshot, because of an off-by-one error."""
+    """Simulates an off-by-one bug that skips the first log entry after a snapshot is installed."""
 
     _skips = False
 
@@ -124,7 +126,7 @@ class _SkipAfterSnapshot(_BugBehaviour):
 
 @final
 class _SkipCatchUp(_BugBehaviour):
-    """Ignores the content of the leader's snapshot if the server has reached its storage limit."""
+    """Simulates a bug in which a server at its storage limit ignores the content of the leader's snapshot."""
 
     def restores(self) -> bool:
         return not 0 < self.profile.room <= len(self.replica.values)
@@ -132,7 +134,7 @@ class _SkipCatchUp(_BugBehaviour):
 
 @final
 class _SyncDropsWrites(_BugBehaviour):
-    """Loses unflushed values if the periodic fsync runs before the next flush."""
+    """Simulates a bug that loses buffered writes if the periodic fsync runs before they are flushed."""
 
     _stepped_at: Nanos = 0
     _unwritten = 0
@@ -165,7 +167,7 @@ class _AfterLeading(_BugBehaviour):
 
 @final
 class _RepeatOldProposals(_AfterLeading):
-    """Keeps proposals from an old term, and submits them when the server becomes leader again."""
+    """Simulates a bug that resubmits proposals from an old term when the server becomes leader again."""
 
     def __init__(self, replica: BuggyReplica, profile: Profile) -> None:
         super().__init__(replica, profile)
@@ -184,7 +186,7 @@ class _RepeatOldProposals(_AfterLeading):
 
 @final
 class _SpeakWhenDeposed(_AfterLeading):
-    """Sends a leader's shutdown message with the current term, although another server leads that term."""
+    """Simulates a bug in which a deposed leader sends ``AppendEntries`` in the new term as it shuts down."""
 
     def after(self, event: Event, effects: list[Effect], now: Nanos) -> list[Effect]:
         raft = self.replica.raft
@@ -203,7 +205,10 @@ class _SpeakWhenDeposed(_AfterLeading):
 
 @final
 class _KeepOldCatchUp(_BugBehaviour):
-    """Continues catching up from the old leader after voting, until a message from the new leader arrives."""
+    """Simulates a bug in which a follower keeps catching up from the old leader after voting in a new term.
+
+    The follower stops accepting the old leader's entries once a message from the new leader arrives.
+    """
 
     _source = NOBODY
     _term = 0
@@ -226,7 +231,7 @@ class _KeepOldCatchUp(_BugBehaviour):
 
 @final
 class _RevertTerm(_BugBehaviour):
-    """Reverts the server's term to that of its last log entry when a catch-up starts."""
+    """Simulates a bug that resets a follower's term to the term of its last log entry when catch-up starts."""
 
     def after(self, event: Event, effects: list[Effect], now: Nanos) -> list[Effect]:
         state, message = self.replica.raft.state, _heard(event)
@@ -238,7 +243,7 @@ class _RevertTerm(_BugBehaviour):
 
 @final
 class _DeleteWhenStopped(_BugBehaviour):
-    """Deletes the group's data if the server shuts down during recovery, mistaking that for a failed start."""
+    """Simulates a bug that mistakes a shutdown during recovery for a failed start and deletes the Raft data."""
 
     def __init__(self, replica: BuggyReplica, profile: Profile) -> None:
         super().__init__(replica, profile)
@@ -251,7 +256,7 @@ class _DeleteWhenStopped(_BugBehaviour):
 
 @final
 class _AbandonCatchUp(_BugBehaviour):
-    """Deletes the log, including acknowledged entries, after a catch-up has failed too many times."""
+    """Simulates a bug that deletes the log, including acknowledged entries, after repeated catch-up failures."""
 
     _until: Nanos = 0
     _now: Nanos = 0
@@ -270,7 +275,7 @@ class _AbandonCatchUp(_BugBehaviour):
 
 @final
 class _KeepLastEntry(_BugBehaviour):
-    """Keeps a conflicting last log entry, because only the indexes are compared and not the terms."""
+    """Simulates a bug that keeps a conflicting last log entry, because it compares indexes but not terms."""
 
     def before(self, event: Event, now: Nanos) -> None:
         message, memory_log = _heard(event), self.replica.raft.state.memory_log
@@ -286,7 +291,7 @@ class _KeepLastEntry(_BugBehaviour):
 
 @final
 class _QuitCatchUp(_BugBehaviour):
-    """Treats a snapshot as complete after a restart, even if its content had not been fetched yet."""
+    """Simulates a bug that treats a partly fetched snapshot as complete after a restart."""
 
     _until: Nanos = 0
     _now: Nanos = 0
@@ -311,7 +316,7 @@ class _QuitCatchUp(_BugBehaviour):
 
 @final
 class _RecallMembers(_BugBehaviour):
-    """Restores the original membership after a restart, because membership changes were not persisted."""
+    """Simulates a bug that does not persist membership changes, so a restart restores the original members."""
 
     def started(self) -> None:
         state = self.replica.raft.state
@@ -332,9 +337,10 @@ _KINDS: Final[Mapping[KnownBug, type[_BugBehaviour]]] = {
     KnownBug.QUIT_CATCH_UP: _QuitCatchUp,
     KnownBug.RECALL_MEMBERS: _RecallMembers,
 }
-"""The implementation of each runtime bug of a Raft replica.
+"""The class that simulates each nats-server bug that affects a running Raft replica.
 
-Startup bugs are in ``sim.cluster.faulty_logs``, and the functions below implement the bugs that need a complete server.
+Bugs that occur at startup are simulated in ``sim.cluster.faulty_logs``. Bugs that need a complete server are simulated
+by the functions at the end of this module.
 """
 
 
@@ -350,7 +356,7 @@ def _rejects(effects: list[Effect]) -> bool:
 def known_streams(node: Node) -> Snapshot:
     """Return a snapshot of the node's stream metadata.
 
-    In old releases, a new leader sent such a snapshot to all servers (nats-server #5700).
+    In old nats-server releases, a new leader sent a snapshot of its stream metadata to all servers (nats-server #5700).
     """
     raft, jetstream = node.group(META).raft, node.broker.jetstream
     assert jetstream is not None
@@ -366,7 +372,7 @@ def take_late(node: Node, snapshot: Snapshot) -> None:
 
 
 def forget_deliveries(node: Node, group: str) -> None:
-    """Treat all unacknowledged deliveries as acknowledged when the node becomes leader (nats-server #6469)."""
+    """Simulate nats-server bug #6469, in which a new leader treats all pending deliveries as acknowledged."""
     jetstream = node.broker.jetstream
     host = None if jetstream is None or group == META else jetstream.host_of(group)
     for consumer in [] if host is None else host.replica.consumers.values():

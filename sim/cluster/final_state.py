@@ -60,9 +60,9 @@ def observe(history: History, brokers: Mapping[str, Broker], applied: Callable[[
 def _observed(now: Nanos, server: str, stream: str, replica: Replica, applied: int) -> Observed:
     """Return a record of the messages that a server can read from its replica of a stream.
 
-    A server detects at startup that its disk has lost messages, and fetches them from other replicas. Until then, the
-    record's last sequence is the one before the first lost message, so the replica counts as lagging (L2). A message
-    counts as lost only if no server can read it (P3).
+    If a server finds at startup that its disk has lost messages, it fetches them from other replicas. A replica that is
+    still missing messages is reported as ending just before its first missing message. The checkers then treat an
+    incomplete replica as lagging (property L2). A message counts as lost only if no server can read it (property P3).
     """
     held, lost, state = list[tuple[Seq, str]](), list[Seq](), [replica.outline()]
     busy = (replica.stream.store.last_ts or 0) > EPOCH_NS + now - _MOMENT

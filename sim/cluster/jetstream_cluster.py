@@ -1,8 +1,8 @@
 """A simulated cluster of complete refjs servers, with replicated streams and clients that use the NATS protocol.
 
-Raft messages between servers travel as packets, which may be lost, duplicated or reordered. All other server-to-server
-messages travel over reliable pipes that model TCP routes. The messages that one step sends over the same link are
-delivered together.
+Raft messages between servers travel as packets, which may be lost, duplicated or reordered. Server-to-server messages
+that are not part of Raft travel over reliable connections that model TCP routes. If a server sends several messages to
+the same peer while processing one event, the messages are delivered together.
 """
 
 from __future__ import annotations
@@ -87,7 +87,7 @@ _LOOKS: Final = 40
 
 @final
 class _PeerLink:
-    """A one-way link to another server. Raft messages use packets, and all other messages use ``pipe``."""
+    """A one-way link to another server, which carries Raft messages as packets and other messages over TCP."""
 
     def __init__(self, source: str, server: Server[NodeEvent], link: Link, pipe: Pipe | None = None) -> None:
         self.source = source
@@ -95,9 +95,9 @@ class _PeerLink:
         self.link = link
         self.pipe = pipe
         self.messages: list[PeerMessage] = []
-        """The messages produced during the current step, which are sent together."""
+        """The messages for the peer that the current event has produced, which are sent as one batch."""
         self.generation = 0
-        """The process generation of the target server when the pipe was last unblocked."""
+        """The target server's restart count when the route last carried a message without being blocked."""
 
 
 @final
@@ -117,20 +117,20 @@ class _Machine(Machine[NodeEvent]):
         self._rng = rng
         self._leads: dict[str, int] = {}
         self._turned = 0
-        """The observer's leadership change counter when this node's leader roles were last checked."""
+        """The Raft observer's count of leadership changes when this node's leadership was last checked."""
         self._seen: dict[str, Seen] = {}
-        """The observer's state for each group that the server belongs to."""
+        """The most recently observed Raft state of each group that the server belongs to."""
         self._since: dict[str, bytes] = {}
-        """For each group, the revision of the stream at which this server became a member."""
+        """For each Raft group, the revision of the stream assignment that made this server a member."""
         self._followed = 0
-        """The value of ``node.followed`` at the last inspection.
+        """The value of ``node.followed`` when the simulator last inspected the node.
 
-        The value changes when the node processes its groups.
+        The node changes ``node.followed`` whenever it processes its Raft groups.
         """
         self._audit_in = 0
-        """The number of inspections left until the disk is audited.
+        """The number of node inspections left before the simulator compares the disk with the state in memory.
 
-        The audit runs soon after startup, because a later snapshot could hide a recovery error.
+        The disk is checked soon after startup, because a later snapshot could overwrite the evidence of a recovery bug.
         """
 
     def boot(self, now: Nanos) -> None:
@@ -262,7 +262,7 @@ class _Machine(Machine[NodeEvent]):
         return self._rng.below(MILLION)
 
     def watch(self) -> None:
-        """Inspect the node's groups after a step, and record any leadership changes in the history."""
+        """Inspect the node's Raft groups after an event, and record any leadership changes in the history."""
         node, cluster = self.node, self._cluster
         assert node is not None
         if node.followed == self._followed:
@@ -305,14 +305,14 @@ class _Machine(Machine[NodeEvent]):
             take_late(self.node, snapshot)
 
     def _leave(self, groups: list[Group]) -> None:
-        """Notify the observer of any groups that the server has left."""
+        """Notify the Raft observer of any Raft groups that the server has left."""
         for name in sorted(self._seen.keys() - {group.name for group in groups}):
-            if not self._server.disk.list(f"{name}/"):  # otherwise the group will be reopened after a restart
+            if not self._server.disk.list(f"{name}/"):  # a group that still has files reopens after a restart
                 self._cluster.observer.left(self._seen.pop(name))
                 del self._since[name]
 
     def _look(self, node: Node, groups: list[Group]) -> None:
-        """Pass the current state of every group to the observer and the auditor."""
+        """Pass the state of every Raft group to the Raft observer and to the replica consistency checker."""
         observer, auditor, jetstream = self._cluster.observer, self._cluster.auditor, node.broker.jetstream
         for group in groups:
             seen = self._seen.get(group.name)
@@ -339,7 +339,7 @@ class _Machine(Machine[NodeEvent]):
             self._cluster.auditor.step(self._server.name, group.name, host.replica)
 
     def _opened(self, name: str, seen: Seen | None) -> Seen:
-        """Handle a newly opened group, which the server may have left and rejoined within a single step."""
+        """Start observing a newly opened Raft group, and detect whether the server has left and rejoined it."""
         since = self._server.disk.read(f"{name}/since")
         if seen is not None and self._since[name] != since:
             self._cluster.observer.left(seen)
@@ -367,7 +367,10 @@ def _written_and_read(messages: list[PeerMessage]) -> list[PeerMessage]:
 
 
 def _arrive_late(server: Server[NodeEvent], generation: int, messages: list[PeerMessage]) -> None:
-    """Deliver messages that a blocked route delayed, dropping routed client messages if the server restarted."""
+    """Deliver the messages that a blocked route delayed.
+
+    If the receiving server has restarted in the meantime, routed client messages are dropped.
+    """
     left = [each for each in messages if server.generation == generation or not isinstance(each, RouteTo)]
     if left:
         server.receive(PeersReceived(left))
@@ -388,14 +391,14 @@ def _state_of(jetstream: JetStream, group: str) -> JetStream | Replica | None:
 
 
 def _states(node: Node) -> list[tuple[Group, JetStream | Replica | None]]:
-    """Return each of the node's undamaged groups together with its state machine."""
+    """Return each Raft group on the node whose data is not corrupt, together with the group's state machine."""
     jetstream = node.broker.jetstream
     assert jetstream is not None
     return [(each, _state_of(jetstream, each.name)) for each in node.groups() if each.health <= ReplicaHealth.FENCED]
 
 
 def _finish_counts(node: Node, group: Group) -> None:
-    """Finish a follower's incremental counts, because the auditor compares ``num_pending`` between servers."""
+    """Finish any background recount of ``num_pending``, so that the value can be compared between replicas."""
     jetstream = node.broker.jetstream
     host = None if jetstream is None else jetstream.host_of(group.name)
     if host is not None:
@@ -408,10 +411,10 @@ def _how_far(raft: Raft) -> tuple[int, int]:
 
 
 def _written(state: JetStream | Replica) -> bytes:
-    """Return a serialised state for comparing replicas.
+    """Serialise a state machine so that it can be compared between replicas.
 
-    Message bodies are omitted and compared only at the end of the run. Reading all bodies for every comparison would
-    take a tenth of the run time.
+    The serialised state omits message bodies, which are compared only at the end of the simulation. Reading all message
+    bodies for every comparison of replicas would take a tenth of the simulation's run time.
     """
     return state.snapshot() if isinstance(state, JetStream) else state.outline()
 
@@ -434,16 +437,20 @@ class JetStreamCluster(Served):
         quicker: int = 1,
         as_served: bool = False,
     ) -> None:
-        """Build the cluster. Each log is compacted into a snapshot after ``compact_every`` entries.
+        """Build the cluster. Each Raft log is compacted into a snapshot after ``compact_every`` entries.
 
-        Servers follow ``profile``, whose Raft rules can be overridden with ``rules``. A profile in ``setup`` takes
-        precedence over both. A profile's log recovery bugs affect only the metadata group. Election timeouts and
-        heartbeat intervals are divided by ``quicker``.
+        ``profile`` selects the server release to emulate, and ``rules`` overrides that release's Raft rules. If
+        ``setup`` names a release, that release takes precedence over both ``profile`` and ``rules``. The log recovery
+        bugs of an emulated release affect only the metadata Raft group. Election timeouts and heartbeat intervals are
+        divided by the factor ``quicker``.
         """
         super().__init__(world, network, history, setup, actions)
         self.quicker = setup.quicker or quicker
         self.as_served = as_served
-        """Whether to match ``refjs serve`` by using incremental work, batched reads and encoded route messages."""
+        """Whether simulated nodes behave exactly as they do in ``refjs serve``.
+
+        If true, nodes split long operations into steps, read sockets in batches, and serialise route messages.
+        """
         self.capture = history.capture
         self.observer = RaftObserver(history, world.cues, asserts=as_served)
         self.auditor = Auditor(history)
@@ -455,7 +462,7 @@ class JetStreamCluster(Served):
         self.tags = setup.tags
         self.compact_every = setup.snapshot_entries or compact_every
         self.retained = setup.snapshot_entries // 2
-        """The number of entries kept before a snapshot for slightly lagging followers, or 0 for the default."""
+        """The number of log entries that compaction keeps for slightly lagging followers, or 0 for the default."""
         self.snapshot_part = setup.snapshot_part
         self.names = [ServerId(name) for name in setup.server_names]
         """The names of the cluster's initial members."""
@@ -501,7 +508,7 @@ class JetStreamCluster(Served):
         self._servers[server].receive(Announced(Announcement(lame_duck=True)))
 
     def operate(self, server: str, *, up: bool) -> None:
-        """Kill or start a server. Peers detect a kill immediately, as conformance vectors expect."""
+        """Kill or start a server. Peers detect a killed server immediately, as the conformance tests expect."""
         self._routes_end = True
         super().operate(server, up=up)
 
@@ -516,7 +523,8 @@ class JetStreamCluster(Served):
     def add_server(self, instead_of: str) -> Server[NodeEvent]:
         """Add a server with the cluster's account settings.
 
-        The new server shares an existing address, or takes over the address of the server ``instead_of``.
+        Clients reach the new server through an address that they already know. If ``instead_of`` names a server, the
+        new server uses the address of that server.
         """
         name = server_name(len(self._servers) + 1)
         self._build(self._world, name)
@@ -525,7 +533,7 @@ class JetStreamCluster(Served):
         self.has_grown = any(mark.mark is Mark.LED for mark in self.history.of(Marked))
         shared = [backends for backends in self._backends.values() if instead_of in backends]
         backends = shared[0] if shared else min(self._backends.values(), key=len)
-        if instead_of in self._gone:  # the address responds again, so old connections are reset
+        if instead_of in self._gone:  # reusing the address resets the old server's connections
             self._port(instead_of).without_power = False
         backends[:] = [name, *[each for each in backends if each not in self._gone]]
         return self._servers[name]
@@ -550,16 +558,17 @@ class JetStreamCluster(Served):
         return raft.state.members.at(raft.commit)
 
     def keeps(self, server: str) -> bool:
-        """Return whether any stream is assigned to the server. Assume so if there is no metadata leader."""
+        """Return whether any stream is assigned to the server, or True if no metadata leader is available to ask."""
         node = self._metadata_leader()
         if node is None or node.broker.jetstream is None:
             return True
         return any(server in known.holders() for known in node.broker.jetstream.assignments())
 
     def quorum_left(self) -> int:
-        """Return the size of a majority of the remaining metadata voters, if too few remain to elect a leader.
+        """Return the reduced quorum size that the metadata group needs after permanently losing most of its voters.
 
-        Return 0 if the metadata group has a leader or can still elect one.
+        The reduced quorum is a majority of the surviving voters. Return 0 if the metadata group has a leader or can
+        still elect one.
         """
         rafts = [machine.node.group(META).raft for machine in self._machines.values() if machine.node is not None]
         if not rafts or self._metadata_leader() is not None:
@@ -576,7 +585,7 @@ class JetStreamCluster(Served):
         return leading[0] if leading else None
 
     def reinstall(self, server: str, release: Release) -> None:
-        """Switch a server to the behaviour of a different release."""
+        """Make a server emulate a different server release."""
         self.profiles[server] = PROFILES[release]
         self._servers[server].disk.adopt(PROFILES[release].disk_behaviour)
 
@@ -600,11 +609,11 @@ class JetStreamCluster(Served):
         return node.group(group).raft.state.applied
 
     def unseed(self) -> int:
-        """Return a value derived from every server's next random number, which is used to detect nondeterminism."""
+        """Combine every server's next random number into one value, which is used to detect nondeterminism."""
         return sum(machine.unseed() for machine in self._machines.values()) % MILLION
 
     def send(self, link: _PeerLink, messages: list[PeerMessage]) -> None:
-        """Send the messages that one step of a server produced for one peer."""
+        """Send the messages that a server produced for one peer while processing one event."""
         if self.as_served:
             messages = _written_and_read(messages)
         event = PeerReceived(messages[0]) if len(messages) == 1 else PeersReceived(messages)
@@ -640,8 +649,8 @@ class JetStreamCluster(Served):
     def greet(self, name: str) -> None:
         """Notify every other server that ``name`` has opened its routes.
 
-        If either of two servers was added after startup, both servers are notified, because they have no other way to
-        discover each other.
+        If a server was added to the running cluster, both ends of each of its routes are notified. An added server and
+        its peers have no other way to discover each other.
         """
         self._notify(name, PeerFound(ServerId(name)))
         machine = self._machines[name]

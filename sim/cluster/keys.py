@@ -1,6 +1,6 @@
 """Encryption keys for simulated servers.
 
-The cipher is not secure, but it detects a wrong key or a wrong context just as the real cipher does.
+The simulated cipher is not secure, but like the real cipher it detects a wrong key or wrong associated data.
 """
 
 from __future__ import annotations

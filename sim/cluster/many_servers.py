@@ -182,8 +182,8 @@ class LargeCluster:
     def spend(self) -> StepCost:
         """Measure the current cost of one simulated second.
 
-        CPU time and events are measured first. Message counts and sizes are measured in a second window of equal
-        length.
+        A first measurement window counts CPU time and events. A second window of equal length counts the messages
+        between servers and their sizes.
         """
         steps, cpu = self.steps(), process_time()
         self.run(WINDOW_SECONDS)

@@ -1,14 +1,14 @@
 """Behaviour profiles for refjs and for nats-server releases, covering the differences that can lose data.
 
-A profile combines three kinds of setting:
+A release profile combines three kinds of setting:
 
-- Raft rules (``refjs.raft.config``), which are switches in the core because they change the core's decisions.
+- Variations of the Raft rules (``refjs.raft.config``), which are options of the production Raft code.
 - Disk behaviour, such as delayed fsync (``sim.world.disk``).
-- Known bugs in log recovery (``sim.cluster.faulty_logs``) or at runtime (``sim.cluster.faulty_replicas``), which are
-  injected from outside the core.
+- Known bugs in log recovery (``sim.cluster.faulty_logs``) or at runtime (``sim.cluster.faulty_replicas``), which the
+  simulator injects without changing production code.
 
-The behaviour of each release is taken from public bug reports, documentation and commit messages. If those sources
-describe only a symptom, the simulated cause is our own interpretation.
+The behaviour of each nats-server release is taken from public bug reports, documentation and commit messages. If the
+public sources describe only the symptom of a bug, the simulated cause is our own interpretation.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from sim.world.disk import DiskBehaviour
 
 @unique
 class KnownBug(StrEnum):
-    """A bug in nats-server releases. Each number identifies the nats-server issue or pull request for the bug."""
+    """A known nats-server bug. The description of each bug cites its nats-server issue or pull request number."""
 
     SKIP_HOLES = "gloss over holes"
     """A server skips unreadable log entries and continues to use the entries after the gap (#7549)."""
@@ -44,7 +44,7 @@ class KnownBug(StrEnum):
     REPEAT_OLD_PROPOSALS = "repeat old proposals"
     """A server keeps the proposals that failed when it lost leadership, and submits them once re-elected (#8370)."""
     SPEAK_WHEN_DEPOSED = "speak when deposed"
-    """A server that shuts down just after losing leadership sends a final leader message in the new term (#7297)."""
+    """A deposed leader that shuts down sends a final message as if it were the leader of the new term (#7297)."""
     KEEP_OLD_CATCH_UP = "keep an old catch-up"
     """A follower continues catching up from an old leader after voting in a newer term, so the old leader wrongly
     commits entries (#6072).
@@ -86,7 +86,7 @@ class Profile:
     compact_every: int = 100
     """The number of entries after which the log is compacted into a snapshot."""
     room: int = 0
-    """The number of values that a server can hold before reaching its storage limit, or 0 for no limit."""
+    """The number of log values that a server can store before it reaches its storage limit, or 0 for no limit."""
 
     def syncing(self, every_ns: Duration) -> Profile:
         """Return a copy of this profile with a different ``sync_interval``, such as ``"10s"``.

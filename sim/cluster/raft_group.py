@@ -1,8 +1,8 @@
 """A Raft-only deployment, in which clients called proposers append values to a replicated list.
 
-The deployment includes no NATS code, so thousands of runs take only minutes. A proposer sends each value to the server
-that it believes is the leader. The response contains the value's log index, which the checkers treat as a stream
-sequence.
+A Raft-only simulation includes no NATS code, so thousands of runs take only minutes. A proposer sends each value to the
+server that it believes is the leader. The leader replies with the value's log index, which the checkers treat as a
+stream sequence number.
 """
 
 from __future__ import annotations
@@ -188,11 +188,12 @@ class RaftGroup:
         profile: Profile = SAFE,
         tuning: RaftConfig | None = None,
     ) -> None:
-        """Build the replicas and the proposers.
+        """Build the Raft replicas and the clients that propose values.
 
-        Replicas follow ``profile``, whose Raft rules can be overridden with ``rules``. A profile in ``setup`` takes
-        precedence over both. ``tuning`` overrides Raft's timeouts, window sizes and batch sizes. Raises
-        ``BadPlanError`` if an action does anything other than append values.
+        ``profile`` selects the server release to emulate, and ``rules`` overrides that release's Raft rules. If
+        ``setup`` names a release, that release takes precedence over both ``profile`` and ``rules``. ``tuning``
+        overrides Raft's timeouts, window sizes and batch sizes. Raises ``BadPlanError`` if a client action in the plan
+        does anything other than append values.
         """
         self.tuning = tuning
         self.history = history
@@ -252,7 +253,7 @@ class RaftGroup:
         """Do nothing, because a Raft-only deployment has no server settings."""
 
     def reinstall(self, server: str, release: Release) -> None:
-        """Switch a server to the behaviour of a different release."""
+        """Make a server emulate a different server release."""
         self.profiles[server] = PROFILES[release]
         self.servers[server].disk.adopt(PROFILES[release].disk_behaviour)
 
@@ -269,7 +270,7 @@ class RaftGroup:
             proposer.stop()
 
     def undone(self) -> list[str]:
-        """Return an empty list, because proposers send no create or update requests."""
+        """Return an empty list, because clients in a Raft-only simulation send no create or update requests."""
         return []
 
     def observe(self) -> None:
@@ -283,7 +284,7 @@ class RaftGroup:
                 self.history.add(Observed(self.history.now, name, STREAM, last, digest, values))
 
     def unseed(self) -> int:
-        """Return a value derived from every server's next random number, which is used to detect nondeterminism."""
+        """Combine every server's next random number into one value, which is used to detect nondeterminism."""
         return sum(machine.unseed() for machine in self.machines.values()) % MILLION
 
     def pipe(self, source: str, target: str) -> Pipe:

@@ -1,9 +1,9 @@
 """Inspects every Raft group after each step, and records the evidence that the Raft checkers need.
 
-The observer stores each log as a running checksum per index, so comparing two log prefixes takes a single comparison.
-Commits that agree with earlier observations are recorded only once every ``EVERY`` entries. Votes, elections, log
-truncations, commits without a durable quorum, and disagreements between logs are always recorded. The observer does not
-influence the run, except by signalling cues that can trigger faults.
+The observer stores each log as a running checksum per index, so comparing two log prefixes takes a single comparison. A
+commit that is consistent with all earlier observations is recorded only periodically (see ``EVERY``). Votes, elections,
+log truncations, commits without a durable quorum, and disagreements between logs are always recorded. The observer does
+not influence the simulation, except by signalling events that can trigger a planned fault.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ from sim.histories.records import CutBack, Elected, Logged, Mark, Promised, Summ
 from sim.world.cues import Cue, Cues
 
 EVERY: Final = 32
-"""The number of log entries between two routine commit records."""
+"""The interval, in log entries, at which the observer records commits that show nothing unusual."""
 _CHECKED: Final = 8
 """The average number of log entries whose invariants are checked per step."""
 _KINDS: Final = 16
@@ -57,7 +57,7 @@ class _Chain:
         return len(self.sums) - 1
 
     def at(self, index: int) -> tuple[int, int, int]:
-        """Return the index, term and checksum with which a history identifies a log prefix."""
+        """Return the index, term and checksum that identify the log prefix ending at ``index``."""
         return index, self.terms[index], self.sums[index]
 
     def add(self, entries: Sequence[Entry]) -> None:
@@ -122,7 +122,7 @@ class Seen:
         self.syncing: dict[int, int] = {}  # the last log index that each running fsync covers
         self.hard_state = self.saved = _NO_HARD_STATE  # the latest hard state, and the hard state on disk
         self.saved_by = 0  # the number of the fsync that persisted ``saved``
-        self.due: dict[int, int] = {}  # each term's last commit index when data loss was detected
+        self.due: dict[int, int] = {}  # the commit index of each term when the server lost log entries
 
     def cut_to(self, index: int) -> None:
         """Discard all observations of entries after ``index``."""
@@ -133,7 +133,7 @@ class Seen:
 
 @final
 class _Syncing:
-    """An fsync in progress that covers all of a server's groups. The disk calls this object on completion."""
+    """An fsync in progress for all of a server's Raft groups. The disk calls this object when the fsync ends."""
 
     __slots__ = ("_done", "_hard_states", "_late", "_number")
 
@@ -193,7 +193,7 @@ class RaftObserver:
         self.on_commit: list[Callable[[str, Sequence[Entry]], None]] = []
         """Callbacks that receive a group's newly committed entries."""
         self.turned = 0
-        """A counter that increases whenever a server gains leadership, loses leadership, or opens a group."""
+        """A counter that increases whenever a server gains or loses leadership, or starts a Raft group."""
         self.listener: Listener | None = None
         """An optional listener that receives every server's Raft messages and state."""
         self._history = history
@@ -212,10 +212,10 @@ class RaftObserver:
         return seen
 
     def look(self, seen: Seen, raft: Raft) -> bool:
-        """Record the changes that a server's last step made to a group.
+        """Record the changes that a server's last step made to a Raft group.
 
-        Return whether the caller should pass a digest of the state machine to ``sum_up``. A digest is needed if any
-        server has taken a snapshot at the same applied index.
+        Return whether the caller should pass a hash of the state machine to ``sum_up``. The state machine's hash is
+        needed if any server has taken a snapshot at the same applied index.
         """
         if self.listener is not None:
             self.listener.looked(seen.name, raft)
@@ -267,7 +267,10 @@ class RaftObserver:
         self._history.mark(Mark.LEFT, seen.server, group=seen.name)
 
     def on_send(self, name: str, message: Message) -> None:
-        """Record the votes and acknowledgements that a server sends, which bind the server only once they are sent."""
+        """Record each vote and log acknowledgement that a server sends.
+
+        A vote or an acknowledgement must be durable only from the moment when the server sends it.
+        """
         if self.listener is not None:
             self.listener.on_send(name, message)
         if isinstance(message, AppendAccepted):
@@ -321,14 +324,14 @@ class RaftObserver:
             self._history.add(Promised(self._history.now, seen.server, name, "log", message.match, seen.durable))
 
     def _on_hard_state(self, seen: Seen, hard_state: HardState) -> None:
-        """Track a new hard state, and record a violation if a server's voting fence is lifted too early.
+        """Track a server's new Raft hard state, and record a violation if the server resumes voting too early.
 
         A server that has lost data must not vote until the previously committed entries are durable on its disk again.
         """
         before, seen.hard_state = seen.hard_state, hard_state
         if not before.fence or hard_state.fence:
             return
-        known = min(before.fence - 1, seen.chain.terms[-1])  # the server has acknowledged nothing in later terms
+        known = min(before.fence - 1, seen.chain.terms[-1])  # the last term in which it may have acked entries
         due = max((upto for term, upto in seen.due.items() if term <= known), default=0)
         if seen.durable < due:
             self._history.add(Promised(self._history.now, seen.server, seen.name, "fence", due, seen.durable))
@@ -378,9 +381,10 @@ class RaftObserver:
         return agreed
 
     def _elected(self, seen: Seen, term: int, quorum: int) -> None:
-        """Record how much of the log committed in earlier terms a new leader holds.
+        """Record whether a new leader's log contains all entries that were committed in earlier terms.
 
-        Only earlier terms count, because a delayed vote can elect a server after a later term already has a leader.
+        Entries from later terms are ignored, because a delayed vote can elect a server after a later term already has a
+        leader.
         """
         chain, committed = seen.chain, seen.group.committed
         due = max((upto for known, upto in seen.group.reached.items() if known < term), default=0)
@@ -390,7 +394,10 @@ class RaftObserver:
         self._history.add(Elected(self._history.now, seen.server, seen.name, term, *log, lacks))
 
     def _commit(self, seen: Seen, raft: Raft, before: int) -> None:
-        """Record a commit if it adds information. ``before`` is the log's last index at the start of the step."""
+        """Record an advance of the commit index in the history, unless the checkers do not need the record.
+
+        ``before`` is the log's last index at the start of the step.
+        """
         group, index = seen.group, raft.state.commit
         back = index < seen.commit
         seen.commit, seen.committed = index, max(seen.committed, index)
@@ -406,7 +413,7 @@ class RaftObserver:
         agrees = group.committed.sums[index] == seen.chain.sums[index]
         voters: tuple[str, ...] = ()
         durable: tuple[str, ...] = ()
-        if raft.state.role is Role.LEADER and is_first:  # later, a server that had a copy may have left
+        if raft.state.role is Role.LEADER and is_first:  # count copies now, before any server can leave
             copies = {each for each, other in group.seen.items() if _holds(other, index, seen.chain.sums[index])}
             voters, durable = _count(raft, before, copies)
             if raft.state.members.last_change > before:
@@ -421,7 +428,7 @@ class RaftObserver:
             )
 
     def _note_between(self, seen: Seen, raft: Raft, voters: tuple[str, ...]) -> None:
-        """Record an intermediate voter set that the leader used within a step before switching to ``voters``."""
+        """Record the intermediate voter set if the leader changed the membership twice while processing one event."""
         members, group, chain = raft.state.members, seen.group, seen.chain
         index = members.last_change - 1
         if voters == group.voters or not group.voters or index <= raft.state.memory_log.base_index:
@@ -430,7 +437,7 @@ class RaftObserver:
         if between in (voters, group.voters):
             return
         while index - 1 > raft.state.memory_log.base_index and members.at(index - 1).voters == between:
-            index -= 1  # find the entry that created this voter set, which committed before the next change
+            index -= 1  # walk back to the committed entry that created the intermediate voter set
         copies = {each for each, other in group.seen.items() if _holds(other, index, chain.sums[index])}
         durable = tuple([each for each in between if each in copies])
         group.voters = between
@@ -441,7 +448,7 @@ class RaftObserver:
 def _hold_to_invariants(seen: Seen, raft: Raft) -> None:
     """Check Raft's invariants: follower progress on every step, and the whole log periodically.
 
-    The checks must be frequent because many violations last for only a few steps.
+    Raft's invariants must be checked often, because many violations disappear again after a few steps.
     """
     memory_log = raft.state.memory_log
     seen.unchecked += 1
@@ -453,9 +460,10 @@ def _hold_to_invariants(seen: Seen, raft: Raft) -> None:
 
 
 def _count(raft: Raft, before: int, copies: set[str]) -> tuple[Peers, Peers]:
-    """Return the voter set that the leader used for its latest commit, and the voters that are in ``copies``.
+    """Return the voter set that the leader used for its latest commit, and the voters that hold a durable copy.
 
-    If the membership changed in the same step, the commit may have used either the old or the new voter set.
+    If the membership changed in the same step as the commit, the commit may have used either the old or the new voter
+    set.
     """
     members = raft.state.members
     voters = raft.peers

@@ -1,8 +1,8 @@
 """A scripted Raft-only deployment, in which servers act only when a step of the plan instructs them to.
 
-This deployment replays a counterexample from the model checker (``refjs models``) on servers with simulated disks. The
-usual checkers then examine the history. A sent message is held until a step delivers it, and can be delivered any
-number of times.
+This deployment replays a counterexample from the model checker (``refjs models``) on servers with simulated disks.
+After a counterexample is replayed, the simulator's checkers examine the resulting history. A Raft message is delivered
+only when a step of the plan says so, and the same message can be delivered any number of times.
 """
 
 from __future__ import annotations

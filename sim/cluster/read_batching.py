@@ -12,7 +12,7 @@ from refjs.engine.events import DeadlineReached, DiskSynced, Received
 
 
 def gathered(waiting: deque[NodeEvent]) -> NodeEvent:
-    """Remove the first queued event, merged with all later events of the same kind that can safely move ahead."""
+    """Dequeue the first event, and merge into it all later events of the same kind that can safely be reordered."""
     first = waiting.popleft()
     if isinstance(first, PeerReceived | PeersReceived):
         arrivals = [each for each in _ahead(waiting) if isinstance(each, PeerReceived | PeersReceived)]
@@ -30,7 +30,7 @@ def gathered(waiting: deque[NodeEvent]) -> NodeEvent:
 
 
 def _ahead(waiting: deque[NodeEvent]) -> list[NodeEvent]:
-    """Return the queued events before the first event that must not be reordered, such as a closed connection."""
+    """Return the queued events up to the first one that cannot be reordered, such as a connection close."""
     usual = PeerReceived, PeersReceived, DiskSynced, Received, DeadlineReached
     return list(takewhile(lambda event: isinstance(event, usual), waiting))
 

@@ -1,8 +1,8 @@
-"""Shrinks the core's size thresholds, so that dozens of messages reach code that normally needs thousands.
+"""Lowers internal size thresholds, so that a few dozen messages exercise code that normally needs thousands.
 
 With small thresholds, index pages are evicted and reloaded, segments are created and removed, and large operations run
-incrementally. None of this activity may be visible to clients. The core has no setting for these thresholds, so this
-module temporarily patches the constants in the current process.
+incrementally. Lowering the internal thresholds must not change any behaviour that clients can see. The size thresholds
+are not configurable, so this module temporarily patches the constants in the current process.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ def small_sizes() -> Iterator[None]:
     """Temporarily shrink the core's thresholds. Raise ``BadPlanError`` if the core is compiled."""
     if COMPILED:
         raise BadPlanError("small sizes require the uncompiled core: install refjs with REFJS_CORE=python")
-    for package in _PACKAGES:  # import now, or a lazily loaded module would keep a patched constant
+    for package in _PACKAGES:  # import first, or a later import would keep a patched value forever
         for each in walk_packages(import_module(package).__path__, f"{package}."):
             import_module(each.name)
     positions = [

@@ -49,7 +49,10 @@ from sim.world.world import NEVER, World
 
 _RESTART_NS: Final[Nanos] = 100 * MILLISECOND
 _FIRST_AUDIT: Final = 16
-"""The number of steps after startup at which the disk is first audited. Later audits run when the count doubles."""
+"""The number of steps after startup at which the data on disk is first compared with the state in memory.
+
+The disk is checked again each time the number of steps doubles.
+"""
 
 
 @final
@@ -64,7 +67,7 @@ class _Machine(Machine[Event]):
         self._steps = 0
         """The number of steps since the server started."""
         self._last_promises: dict[str, Promises] = {}
-        """The state that each stream had promised to clients when the stream was last inspected."""
+        """For each stream, the state that had been confirmed to clients when the stream was last inspected."""
         self._sync_always = sync_always
         self._incremental = incremental
         self.port = Port(server)
@@ -88,7 +91,7 @@ class _Machine(Machine[Event]):
         disk = self._server.disk
         try:
             settled, effects = disk.durable_writes, self.broker.step(event, now)
-        except LostBodyError:  # both copies of an index page are corrupt, so restart (decision 0020)
+        except LostBodyError:  # restart if both copies of an index page are corrupt (decision 0020)
             if disk.is_healthy:
                 raise
             self.give_up()
@@ -112,8 +115,9 @@ class _Machine(Machine[Event]):
     def _hold_to_answers(self, effects: list[Effect], settled: int) -> None:
         """Check that stream changes are durable if the server responds to clients while writes are unsynced.
 
-        ``settled`` is the number of durable writes before the step. The check is expensive, so it is only sampled for
-        steps that made more writes durable, as every message delivery does.
+        ``settled`` is the number of durable writes before the step. The durability check is expensive, and every
+        message delivery makes some writes durable. A step that made writes durable is therefore checked only
+        occasionally.
         """
         disk = self._server.disk
         lags = disk.durable_writes < disk.written
@@ -128,7 +132,7 @@ class _Machine(Machine[Event]):
                     self._auditor.read_durable(self._store, host)
 
     def hosts(self) -> list[StreamHost]:
-        """Return the hosts of all streams on the server."""
+        """Return the ``StreamHost`` object of every stream on the server."""
         jetstream = None if self.broker is None else self.broker.jetstream
         return [] if jetstream is None else [h for each in jetstream.streams.values() for h in each.hosts.values()]
 
@@ -230,7 +234,7 @@ class StandaloneServer(Served):
             self._server.receive(reloaded)
 
     def reinstall(self, server: str, release: Release) -> None:
-        """Switch to the disk behaviour of another release. A profile's Raft settings do not apply without a cluster."""
+        """Emulate the disk behaviour of another release. A standalone server ignores the release's Raft settings."""
         assert server == self._server.name
         self._server.disk.adopt(PROFILES[release].disk_behaviour)
 

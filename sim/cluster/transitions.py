@@ -1,8 +1,8 @@
 """Translates the steps of one Raft group into transitions of the specification in ``models/promela``.
 
-A listener on the Raft observer derives the transitions from each step's state changes and sent messages. Each output
-line starts with a transition name from ``models/promela/replay.pml``, followed by server numbers, terms and log
-indexes. The translation affects neither the run nor its history.
+The transitions are derived from the state changes and the sent messages that the Raft observer reports after each step.
+Each output line starts with a transition name from ``models/promela/replay.pml``, followed by server numbers, terms and
+log indexes. Translating steps into Promela transitions does not affect the simulation or its history.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class _SpecView(NamedTuple):
 
 @final
 class Transitions:
-    """A Raft observer listener that translates the steps of one group, whose initial members are ``peers``."""
+    """Translates the steps of one Raft group into Promela transitions. ``peers`` are the initial members."""
 
     def __init__(self, peers: Peers, group: str) -> None:
         self.lines: list[str] = []
@@ -73,7 +73,7 @@ class Transitions:
         return _SpecView(raft.term, voted, _ROLES.get(raft.role, 0), log.last_index, log.last_term, raft.commit)
 
     def _changes(self, raft: Raft, me: int, before: _SpecView, now: _SpecView) -> Iterator[str]:
-        """Yield the transitions between two states of a server, starting with those in the old term."""
+        """Yield the Promela transitions between two states of a server, starting with those in the earlier term."""
         term, length, commit = before.term, before.length, before.commit
         if before.role == _ROLES[Role.LEADER] and now.term == term:
             reached = min(now.commit, length)
@@ -111,7 +111,7 @@ class Transitions:
             yield f"Change {me} {voters} {entry.index}" if changes else f"Append {me} 0 0"
 
     def _concluded(self, raft: Raft, me: int, commit: int, reached: int) -> Iterator[str]:
-        """Yield the transitions for a leader's commit, which may count the leader's own durable log."""
+        """Yield the Promela transitions for a leader's commit, in which its own log may count towards the quorum."""
         if reached > commit:
             stored = min(raft.state.durable, reached)
             yield f"Store {me} {raft.term} {stored}"
@@ -127,7 +127,10 @@ class Transitions:
             yield f"Learn {me} {now.term} {now.commit}"
 
     def _said(self, me: int, now: _SpecView) -> Iterator[str]:
-        """Yield the transitions for the votes and acknowledgements sent in this step, which require durable state."""
+        """Yield the Promela transitions for the votes and log acknowledgements that the server sent in this step.
+
+        The specification allows a server to send a vote or an acknowledgement only after it is durable.
+        """
         sent, self._sent = self._sent, []
         for message in sent:
             if isinstance(message, AppendAccepted):

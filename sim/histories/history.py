@@ -1,8 +1,9 @@
 """The history of a run: client requests and responses, server faults, and the final state of each server.
 
-A history is stored as one canonical JSON record per line, in chronological order. The same run always produces the same
-bytes, and ``fingerprint`` returns their hash. Checkers use only the history, so a history loaded from a file gets the
-same verdict as the original run. All times are in nanoseconds since the start of the run.
+A history is stored as one canonical JSON record per line, in chronological order. Repeating a simulation always
+produces a byte-identical history, and ``fingerprint`` returns the hash of that history. Checkers use only the history,
+so a history loaded from a file gets the same verdict as the original run. All times are in nanoseconds since the start
+of the run.
 """
 
 from __future__ import annotations
@@ -65,8 +66,8 @@ class History:
     def detached(self) -> History:
         """Move the records into a new history and return it, leaving this history empty.
 
-        The objects of a finished run still refer to the original history and are garbage-collected late. Moving the
-        records allows them to be freed independently.
+        The objects of a finished simulation refer to its history, and they may not be garbage-collected for some time.
+        Moving the records to a new history lets them be freed without waiting for the simulation's objects.
         """
         records, self.records = self.records, []
         return History(records=records, capture=self.capture)

@@ -1,8 +1,8 @@
 """Decodes one line of a history, and rejects lines that the checkers would misinterpret.
 
-Unknown fields in a record are normally ignored. An unknown field is an error if it looks like a misspelling of a field
-that the record omits. Otherwise the checkers would use the omitted field's default value and could report a false
-violation.
+Unknown fields in a history record are normally ignored. An unknown field is an error if it looks like a misspelling of
+a field that the record omits. If a misspelled field were ignored, the checkers would use the field's default value and
+could report a false violation.
 """
 
 from __future__ import annotations

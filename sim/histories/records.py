@@ -30,8 +30,9 @@ class Outcome(StrEnum):
 class Began(msgspec.Struct, frozen=True, tag="began", omit_defaults=True):
     """The first record of a history, which identifies the run and lists its servers, clients and consumers.
 
-    Consumers are named ``stream/consumer``. A simulated run can be reproduced from its ``plan`` (see ``plan_of``),
-    whereas a history from a real system has no plan. ``tags`` holds each server's placement tags.
+    Consumers are named ``stream/consumer``. The ``plan`` field holds the plan from which a simulated run can be
+    reproduced (see ``plan_of``). A history recorded from a real system has no simulation plan. ``tags`` holds each
+    server's placement tags.
     """
 
     scenario: str
@@ -69,7 +70,7 @@ class Invoked(msgspec.Struct, frozen=True, tag="invoked", omit_defaults=True):
 class Completed(msgspec.Struct, frozen=True, tag="completed", omit_defaults=True, gc=False):
     """An operation finished. For a successful publish, ``seq`` and ``duplicate`` come from the publish ack.
 
-    For a read, ``value`` is the payload that the read returned.
+    For a read operation, ``value`` is the payload of the message that was read.
     """
 
     at: Nanos
@@ -191,7 +192,7 @@ class Marked(msgspec.Struct, frozen=True, tag="marked", omit_defaults=True):
 
 @final
 class Quieted(msgspec.Struct, frozen=True, tag="quieted", omit_defaults=True):
-    """All faults have ended. From this time on, the system must recover and satisfy the liveness properties."""
+    """All injected faults have ended, so the system must now recover and satisfy the liveness properties."""
 
     at: Nanos
 
@@ -231,8 +232,8 @@ class Copies(msgspec.Struct, frozen=True, tag="copies", omit_defaults=True):
 class Ended(msgspec.Struct, frozen=True, tag="ended", omit_defaults=True):
     """The last record of a history.
 
-    ``unseed`` is a final random number, which differs between two runs of the same seed if the simulation is not
-    deterministic.
+    ``unseed`` is a random number that is generated at the end of the simulation. If two runs with the same seed end
+    with different random numbers, the simulation is not deterministic.
     """
 
     at: Nanos
@@ -434,10 +435,11 @@ class ConsumerInfoSeen(msgspec.Struct, frozen=True, tag="consumer told", omit_de
 
 @final
 class VectorPlayed(msgspec.Struct, frozen=True, tag="conversed", omit_defaults=True):
-    """A client ran a conformance vector, played a script, or restored a backup.
+    """A client ran a conformance test, played a script, or restored a backup.
 
-    ``since`` is the start time, and ``said`` is a digest of the exchanged data. If a response was wrong, ``place``
-    identifies the first failing step, and ``expected`` and ``came`` hold the expected and actual responses.
+    ``since`` is the time at which the test started, and ``said`` is a hash of the data that the client and the server
+    exchanged. If a response was wrong, ``place`` identifies the first failing step, and ``expected`` and ``came`` hold
+    the expected and actual responses.
     """
 
     at: Nanos
@@ -509,17 +511,18 @@ class Voted(msgspec.Struct, frozen=True, tag="voted", omit_defaults=True):
 
 @final
 class Promised(msgspec.Struct, frozen=True, tag="promised", omit_defaults=True):
-    """A server made a promise that was not yet durable, so a power failure could have revoked the promise.
+    """A server confirmed a vote or a write that was not yet durable, so a power failure could have undone it.
 
-    ``told`` is the promised position, and ``stored`` is the durable position. ``what`` is the kind of promise:
+    ``told`` is the term, index, sequence or time that the server confirmed, and ``stored`` is the corresponding value
+    on disk. The ``what`` field identifies the kind of premature confirmation:
 
     - ``vote``: the server sent its vote for term ``told``.
     - ``log``: the server acknowledged log entries up to index ``told``.
-    - ``fence``: a server that had lost data resumed voting, which requires a durable log up to index ``told``.
-    - ``stream``: a standalone server with ``sync_interval: always`` responded to clients after storing sequence
-      ``told``.
-    - ``ack``: a standalone server with ``sync_interval: always`` responded to clients after receiving an
-      acknowledgement at time ``told``.
+    - ``fence``: a server that had lost data resumed voting before its log was durable up to index ``told``.
+    - ``stream``: a standalone server with ``sync_interval: always`` responded to clients before sequence ``told`` was
+      durable.
+    - ``ack``: a standalone server with ``sync_interval: always`` responded to clients before the ack that it received
+      at time ``told`` was durable.
     """
 
     at: Nanos
@@ -532,10 +535,11 @@ class Promised(msgspec.Struct, frozen=True, tag="promised", omit_defaults=True):
 
 @final
 class Logged(msgspec.Struct, frozen=True, tag="logged", omit_defaults=True):
-    """A server's Raft log has an entry from ``term`` at ``index``. ``digest`` is a hash of the log up to there.
+    """A server's Raft log has an entry from ``term`` at ``index``.
 
-    ``committed`` is true if the server knows that the entry is committed. If the server committed the entry as leader,
-    ``voters`` lists the voting members, and ``durable`` lists the voters that had the same log prefix on disk.
+    ``digest`` is a hash of the log up to and including that entry. ``committed`` is true if the server knows that the
+    entry is committed. If the server committed the entry as leader, ``voters`` lists the voting members, and
+    ``durable`` lists the voters that had the same log prefix on disk.
     """
 
     at: Nanos
@@ -554,8 +558,8 @@ class Elected(msgspec.Struct, frozen=True, tag="elected", omit_defaults=True):
     """A server became the leader. ``digest`` is a hash of the new leader's log up to ``index``.
 
     ``due`` is the highest index committed in earlier terms, which the new leader's log must contain. ``due_digest`` is
-    the hash of the committed log up to ``due``. ``index`` equals ``due`` unless the leader's log is shorter. ``lacks``
-    is the number of votes by which the leader fell short of a quorum in this term.
+    the hash of the committed log up to index ``due``. ``index`` is the smaller of ``due`` and the last index of the new
+    leader's log. ``lacks`` is the number of votes by which the leader fell short of a quorum in this term.
     """
 
     at: Nanos
@@ -599,10 +603,11 @@ class Summed(msgspec.Struct, frozen=True, tag="summed", omit_defaults=True):
 
 @final
 class Unequal(msgspec.Struct, frozen=True, tag="unequal", omit_defaults=True):
-    """A field of a group's state differs between ``server`` and ``other`` at the same log index.
+    """A field of a Raft group's state differs between ``server`` and ``other`` at the same log index.
 
-    ``here`` is the value on ``server``, and ``there`` is the value on ``other``. ``other`` can also name the server's
-    own log or disk. If ``other`` is empty, ``there`` is the value restored from the server's own snapshot.
+    ``here`` is the field's value on ``server``, and ``there`` is its value on ``other``. Instead of a second server,
+    ``other`` can name the first server's own log or disk. If ``other`` is empty, the server's state was compared with
+    the state restored from its own snapshot.
     """
 
     at: Nanos
@@ -628,7 +633,10 @@ class Unlogged(msgspec.Struct, frozen=True, tag="unlogged", omit_defaults=True):
 
 @final
 class Erased(msgspec.Struct, frozen=True, tag="erased", omit_defaults=True):
-    """A server confirmed the secure deletion of a message. No other message contains ``text``."""
+    """A server confirmed the secure deletion of a message.
+
+    ``text`` is the payload of the deleted message, which no other message contains.
+    """
 
     at: Nanos
     client: str
@@ -648,8 +656,8 @@ class LeaksChecked(msgspec.Struct, frozen=True, tag="stocked", omit_defaults=Tru
 class Failed(msgspec.Struct, frozen=True, tag="failed", omit_defaults=True):
     """A simulated run could not complete its work.
 
-    ``what`` is ``time`` if simulated time stopped advancing, ``core`` if the core failed, or ``clients`` if a client's
-    request never succeeded.
+    The ``what`` field gives the cause of the failure. The cause is ``time`` if simulated time stopped advancing,
+    ``core`` if the server code failed, or ``clients`` if a client's request never succeeded.
     """
 
     at: Nanos

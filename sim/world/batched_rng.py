@@ -1,7 +1,7 @@
 """A random number generator that produces the same sequence as ``Rng``, but computes it in batches.
 
-Batching helps callers that need random numbers for every message. Such callers use a few upper bounds repeatedly, so
-each bound is also applied to a whole batch at once (see ``splitmix``).
+Generating random numbers in batches speeds up code that needs a random number for every message. The simulator requests
+random numbers from only a few different ranges, so a whole batch is scaled to a range at once (see ``splitmix``).
 """
 
 from __future__ import annotations
@@ -28,9 +28,9 @@ class BatchedRng:
         """The index of the next unused number, and the size of the batch."""
         self._bound = 0
         self._below: list[int] = []
-        """The current batch, scaled to the most recently requested upper bound."""
+        """The current batch of random numbers, scaled to the most recently requested range."""
         self._known: dict[int, list[int]] = {}
-        """A cache of the current batch, scaled to each upper bound requested so far."""
+        """The current batch of random numbers, scaled to each range requested so far and keyed by upper bound."""
 
     def below(self, bound: int) -> int:
         """Return a random number in ``[0, bound)``."""
@@ -51,7 +51,7 @@ class BatchedRng:
         self._known = {}
 
     def _turn_to(self, bound: int) -> None:
-        """Scale the current batch to a different upper bound."""
+        """Scale the current batch of random numbers to a different range."""
         known = self._known.get(bound)
         if known is None:
             from sim.world.splitmix import below  # noqa: PLC0415 - NumPy is slow to import

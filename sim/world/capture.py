@@ -1,7 +1,7 @@
 """Extra data for drawing diagrams of a run: every network message, and the progress of each server's logs.
 
-The capture is kept separately from the history, so a history is identical whether capturing is on or off. Checkers
-never read the capture. Campaigns run with capturing off.
+Diagram data is kept separately from the history, so a history is identical whether or not diagram data is captured. The
+checkers never read the captured diagram data. Simulation campaigns do not capture diagram data.
 """
 
 from __future__ import annotations

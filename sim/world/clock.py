@@ -1,8 +1,8 @@
 """Simulated server clocks, each with its own offset and drift, computed in exact integer arithmetic.
 
-A clock can be set, and its drift can change, during a run. As with the clock of ``refjs serve``, the time that a server
-reads never decreases. After a clock is set back, the reported time advances 10 % slower until the underlying clock
-catches up.
+During a simulation, a fault can set a server's clock or change its drift. The time that a simulated server reads never
+decreases, just as in ``refjs serve``. After a clock is set back, the reported time advances 10 % slower until the
+underlying clock catches up.
 """
 
 from __future__ import annotations

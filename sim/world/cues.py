@@ -1,7 +1,7 @@
 """Cues: short-lived server events, such as an fsync or a vote, that can trigger a fault.
 
-These events last only a few milliseconds, so a fault scheduled for a fixed time rarely coincides with one. A cue has no
-effect on a run unless a fault is waiting for it.
+An fsync or a vote lasts only a few milliseconds, so a fault that is scheduled for a fixed time rarely coincides with
+one. Signalling a server event has no effect on the simulation unless a fault is waiting for that event.
 """
 
 from __future__ import annotations
@@ -11,12 +11,12 @@ from enum import StrEnum, unique
 from typing import TypeAlias, final
 
 Listener: TypeAlias = Callable[[str], None]
-"""A callback that receives a server's name and is called in the middle of that server's step."""
+"""A callback that is called with a server's name while that server is still processing an event."""
 
 
 @unique
 class Cue(StrEnum):
-    """A server event that can trigger a fault. The first six events also occur on a standalone server."""
+    """A server event that can trigger a fault. Startup and disk events also occur on a standalone server."""
 
     STARTS = "starts"
     SYNCS = "syncs"
@@ -45,7 +45,7 @@ class Cue(StrEnum):
 
 @final
 class Cues:
-    """A registry of the listeners that are waiting for each cue."""
+    """A registry of the callbacks that are waiting for each kind of fault-triggering server event."""
 
     __slots__ = ("_listeners",)
 
@@ -53,11 +53,11 @@ class Cues:
         self._listeners: list[tuple[Cue, Listener]] = []
 
     def listen(self, cue: Cue, listener: Listener) -> None:
-        """Register ``listener`` to be called whenever a server signals the cue."""
+        """Register ``listener`` to be called whenever the event ``cue`` occurs on a server."""
         self._listeners.append((cue, listener))
 
     def give(self, cue: Cue, server: str) -> None:
-        """Call every listener that is registered for the cue."""
+        """Call every listener that is registered for the event ``cue``."""
         for awaited, listener in self._listeners:
             if awaited is cue:
                 listener(server)

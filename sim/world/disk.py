@@ -1,17 +1,18 @@
 """A simulated disk with three tiers: the process's buffer, the OS page cache, and durable storage.
 
-A write is visible immediately. A write becomes durable when an fsync that started after the write completes. The
-exception is ``replace``, which is durable on return, as it is with real files, and so can become durable before earlier
-writes. In a newly created directory, even a replaced file needs an fsync.
+A write is visible to reads immediately. A write becomes durable when an fsync that started after the write completes.
+An atomic file replacement is durable as soon as ``replace`` returns, as it is on a real disk. A file replacement can
+therefore become durable before earlier writes do. In a newly created directory, even an atomically replaced file is not
+durable until an fsync.
 
 A killed process loses the writes that were still in its own buffer. refjs does not buffer writes, but ``DiskBehaviour``
 can model a server that does.
 
-A power failure loses unsynced writes. The failure's ``Fate`` selects which unsynced writes happen to survive: none, a
+A power failure loses unsynced writes. The ``Fate`` of a power failure selects which unsynced writes survive: none, a
 prefix of them, or a prefix plus part of the next write (a torn write). A torn write may be followed by zeros in the
 file.
 
-The disk can also be full, slow, wiped, or silently corrupted (see ``sim.world.disk_corruption``).
+The simulated disk can also be full, slow, wiped, or silently corrupted (see ``sim.world.disk_corruption``).
 """
 
 from __future__ import annotations
@@ -48,9 +49,9 @@ class DiskBehaviour:
     """How a server buffers and fsyncs its writes. The defaults match refjs: no buffering and no delayed fsync."""
 
     sync_every_ns: Nanos = 0
-    """If nonzero, an fsync persists only terms and votes, and all other writes are persisted at this interval."""
+    """If nonzero, the interval at which writes are persisted. A requested fsync then covers only terms and votes."""
     flush_every_ns: Nanos = 0
-    """If nonzero, writes stay in a process buffer for up to this long, and are lost if the process is killed."""
+    """If nonzero, the longest time that writes stay in a process buffer, where a kill would lose them."""
 
 
 VOTES: Final = ("ballot.a", "ballot.b")
@@ -117,7 +118,7 @@ class _Stray:
 @final
 @dataclass(slots=True)
 class _Done:
-    """A placeholder for a write that became durable ahead of the surrounding writes."""
+    """A placeholder in the queue of unsynced writes, for a write that is already durable or was discarded."""
 
 
 _Rare: TypeAlias = _Truncate | _Replace | _Overwrite | _Link | _Remove | _Stray | _Done
@@ -197,7 +198,8 @@ def _target(write: _Write) -> str:
 def _is_bound(write: _Write, directory: str) -> bool:
     """Return whether an fsync of ``directory`` also makes this write durable.
 
-    The result is true for a removal from that directory, and for a misdirected append, which may have hit any file.
+    A directory fsync covers file removals from that directory. A directory fsync is also assumed to cover a misdirected
+    write, because that write may have hit any file.
     """
     return isinstance(write, _Stray) or (isinstance(write, _Remove) and _directory(write.name) == directory)
 
@@ -246,9 +248,9 @@ class SimDisk:
         self.is_healthy = True
         """Whether the disk is free of injected corruption and misdirected writes."""
         self.left = -1
-        """The number of writes and fsyncs left before ``PowerCut`` is raised.
+        """The number of writes and fsyncs left before a simulated power failure raises ``PowerCut``.
 
-        A negative value disables the power cut.
+        A negative value means that no power failure is scheduled.
         """
         self.server = ""
         """The name of the server that owns this disk."""
@@ -346,7 +348,10 @@ class SimDisk:
         self._world.after(delay, _Sync(self, done))
 
     def complete(self, upto: int) -> None:
-        """Complete an fsync of the first ``upto`` writes. With delayed fsync, persist only terms and votes."""
+        """Complete an fsync of the first ``upto`` writes.
+
+        If the emulated release delays its fsyncs, only Raft terms and votes become durable.
+        """
         if self._disk_behaviour.sync_every_ns:
             self._make_votes_durable()
         else:
@@ -411,10 +416,10 @@ class SimDisk:
         return any(known.startswith(_directory(name)) for known in self._durable)
 
     def _overtake(self, name: str, before: bytes) -> None:
-        """Cancel the unsynced writes to ``name``, so that they cannot overwrite the file's durable replacement.
+        """Cancel the unsynced writes to a replaced file, so that they cannot later overwrite its new content.
 
-        Hard links to the file keep the old content. Replacing a file fsyncs its directory, so pending removals from
-        that directory also become durable.
+        Hard links to a replaced file keep the old content. Replacing a file fsyncs its directory, so pending removals
+        from that directory also become durable.
         """
         bound = [at for at, write in enumerate(self._unsynced, 1) if _is_bound(write, _directory(name))]
         if bound:
@@ -464,8 +469,8 @@ class SimDisk:
     def _tear(self, write: _Write) -> None:
         """Simulate a torn write by persisting only part of an append. All other kinds of write are atomic.
 
-        The tear is biased towards the first few and the last few bytes of the append. The new file length may be
-        persisted without the data, in which case the missing bytes read as zeros.
+        A torn write is most likely to end within the first few or the last few bytes of the appended data. The new file
+        length may be persisted without the data, in which case the missing bytes read as zeros.
         """
         if isinstance(write, _Append) and write.data:
             size = len(write.data)

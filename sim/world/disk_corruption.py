@@ -1,7 +1,7 @@
 """Corruption of stored files: flipped bits, truncation, and pages that revert to stale content.
 
-Each fault targets a class of files, such as all Raft logs, all vote files, or only the metadata log. The file and the
-offset to corrupt are chosen at random.
+Each corruption fault targets a category of files, such as all Raft logs, all vote files, or only the metadata log. The
+file and the offset to corrupt are chosen at random.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from refjs.types.rng import Rng
 from sim.world.disk import VOTES, SimDisk
 
 CHUNK: Final = 4096
-"""The page size in bytes, which is the amount of data that reverts to stale content at once."""
+"""The size in bytes of a disk page, which is the unit in which a fault reverts a file to stale content."""
 _LAST: Final = 64
 """The approximate size in bytes of a Raft hard state record or a short log record."""
 _LOG: Final = "/log"
@@ -52,12 +52,12 @@ class Piece:
 
 
 def files_of(disk: SimDisk, kind: FileClass) -> list[str]:
-    """Return the sorted names of the non-empty files in the given class."""
+    """Return the sorted names of the non-empty files in the category ``kind``."""
     return [name for name in disk.list("") if _belongs(name, kind) and disk.read_part(name, 0, 1)]
 
 
 def flip_bits(disk: SimDisk, rng: Rng, kind: FileClass, bits: int) -> list[str]:
-    """Flip ``bits`` random bits in each file of the class, and return the file names."""
+    """Flip ``bits`` random bits in each file of the category ``kind``, and return the file names."""
     names = files_of(disk, kind)
     for name in names:
         _flip(disk, rng, name, bits)
@@ -65,7 +65,7 @@ def flip_bits(disk: SimDisk, rng: Rng, kind: FileClass, bits: int) -> list[str]:
 
 
 def flip_last_bits(disk: SimDisk, rng: Rng, kind: FileClass, bits: int) -> list[str]:
-    """Flip ``bits`` bits near the end of one random file of the class, and return that file's name, if any."""
+    """Flip bits near the end of one random file of the category ``kind``, and return the file's name, if any."""
     names = files_of(disk, kind)
     names = [names[rng.below(len(names))]] if names else []
     for name in names:
@@ -84,7 +84,7 @@ def _flip(disk: SimDisk, rng: Rng, name: str, bits: int, last: int = 0) -> None:
 
 
 def cut_short(disk: SimDisk, rng: Rng, kind: FileClass, most: int) -> list[str]:
-    """Remove between 1 and ``most`` bytes from the end of each file of the class, and return the file names."""
+    """Truncate each file of the category ``kind`` by 1 to ``most`` bytes, and return the file names."""
     names = files_of(disk, kind)
     for name in names:
         data = disk.read(name)
@@ -93,7 +93,7 @@ def cut_short(disk: SimDisk, rng: Rng, kind: FileClass, most: int) -> list[str]:
 
 
 def remember(disk: SimDisk, rng: Rng, kind: FileClass) -> list[Piece]:
-    """Return a copy of one random page from each file of the class."""
+    """Return a copy of one random page from each file of the category ``kind``."""
     pieces: list[Piece] = []
     for name in files_of(disk, kind):
         data = disk.read(name)

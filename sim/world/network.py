@@ -1,11 +1,11 @@
 """The simulated network: directed links with latency, jitter, loss, duplication and limited bandwidth.
 
-Endpoints are the nodes of a topology (see ``sim.world.topology``). The link between two endpoints is computed once, by
-combining the edges of the shortest path.
+Network endpoints are the nodes of a topology graph (see ``sim.world.topology``). The latency, bandwidth and loss
+between two endpoints are computed once, from the shortest path between them.
 
 A *packet* is unreliable: it may be lost, duplicated, or reordered by jitter. A *pipe* models one direction of a TCP
-connection and never loses or reorders data. A pipe retransmits lost segments, and delivers data blocked by a partition
-after the partition heals.
+connection and never loses or reorders data. A simulated TCP connection retransmits lost segments, and delivers data
+blocked by a partition after the partition heals.
 
 A partition cuts a set of directed links, so connectivity need not be symmetric or transitive. Data already in flight
 when a link is cut still arrives. A *clogged* link buffers all packets instead of dropping them, and delivers them when
@@ -34,9 +34,10 @@ Pair: TypeAlias = tuple[str, str]
 RETRANSMIT_NS: Final = 200 * MILLISECOND
 """The initial TCP retransmission timeout, which doubles with each consecutive loss."""
 _LATEST_NS: Final = 3 * SECOND
-"""The delay after which a TCP segment is no longer dropped.
+"""The total retransmission delay after which a simulated TCP segment always gets through.
 
-The limit exists because all retransmissions are computed at send time, and the loss rate may fall in the meantime.
+All retransmissions of a segment are computed from the loss rate at the time when it is first sent. The retransmission
+delay is capped because the loss rate may drop while the segment is in flight.
 """
 
 
@@ -67,7 +68,7 @@ class Link:
         self.cuts = 0
         self.clogs = 0
         self.held: list[Deliver] = []
-        """The deliveries that resume once the link is neither cut nor clogged."""
+        """The blocked traffic that is delivered once the link works again."""
         self.free_at: Nanos = 0
         """The time at which a bandwidth-limited link finishes transmitting all data sent so far."""
         self.last_arrival: Nanos = 0
@@ -138,7 +139,7 @@ class Network:
             self._links[pair].clogs += 1
 
     def unclog(self, pairs: Iterable[Pair]) -> None:
-        """Undo one clog on each of the given links, and send the traffic that is no longer blocked."""
+        """Undo one ``clog`` call for each of the given links, and send the traffic that is no longer blocked."""
         for pair in pairs:
             link = self._links[pair]
             link.clogs = max(0, link.clogs - 1)
@@ -241,7 +242,10 @@ class Pipe:
         self._launch(deliver, size)
 
     def break_off(self) -> None:
-        """Discard the blocked segments. Segments already in flight still arrive, and the receiver must ignore them."""
+        """Discard the TCP segments that are waiting for a blocked link.
+
+        Segments that are already in flight still arrive, so the receiver must ignore them.
+        """
         self._waiting = []
 
     def _launch(self, deliver: Deliver, size: int) -> None:

@@ -1,7 +1,7 @@
 """Runs SimPy processes, timeouts and events on the simulator's own event queue.
 
 A SimPy process is the most readable way to write a client that alternates between acting and waiting. High-frequency
-events (packets, fsyncs and server steps) use plain callbacks instead, which cost a tenth as much.
+events (packets, fsyncs and server steps) use plain callbacks, which cost a tenth as much as SimPy events.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from sim.world.world import World
 
 @final
 class Environment(simpy.Environment):
-    """A SimPy environment that uses simulated time in nanoseconds. ``World`` advances the time, not ``run``."""
+    """A SimPy environment whose clock is the simulator's nanosecond clock, which ``World`` advances."""
 
     def __init__(self, world: World) -> None:
         super().__init__()

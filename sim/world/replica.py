@@ -33,7 +33,10 @@ class Heard:
 @final
 @dataclass(slots=True)
 class Asked:
-    """A client's request to append ``value``. ``answer`` receives the log index (0 if rejected) and the leader."""
+    """A client's request to append ``value`` to the log.
+
+    The ``answer`` callback receives the value's log index, or 0 if the request is rejected, and the leader's name.
+    """
 
     value: bytes
     answer: Answer
@@ -56,9 +59,9 @@ class Due:
 @final
 @dataclass(slots=True)
 class Ordered:
-    """An operator's request to change the membership to ``members``, or to transfer leadership if that is empty.
+    """An operator's request to change the membership, or to transfer leadership if ``members`` is empty.
 
-    ``retiring`` is true if this server is about to be stopped.
+    ``retiring`` is true if the server that receives the request is about to be stopped.
     """
 
     members: tuple[ServerId, ...] = ()
@@ -84,7 +87,7 @@ class Sync:
 @final
 @dataclass(slots=True)
 class Reply:
-    """Reply to a client with the log index of its value, or with 0 and the leader's name if known."""
+    """Reply to a client with its value's log index, or with 0 and the leader's name if the value was rejected."""
 
     answer: Answer
     index: int
@@ -94,7 +97,7 @@ class Reply:
 @final
 @dataclass(slots=True)
 class Forget:
-    """Delete all of the group's data on this disk and start again. Only deliberately buggy replicas do this."""
+    """Delete the Raft group's data from disk and restart. Only a replica with a simulated bug requests this."""
 
 
 Answer: TypeAlias = Callable[[int, str], None]
@@ -201,8 +204,8 @@ class Replica:
 def pack(values: list[tuple[int, bytes]]) -> bytes:
     """Serialise values and their log indexes as snapshot data.
 
-    The newest value comes first, so that no snapshot is a prefix of another. As a result, mixing chunks from two
-    snapshots produces detectably wrong data.
+    The newest value is serialised first, so that an older snapshot is never a prefix of a newer snapshot. If a bug
+    mixes chunks from two snapshots, the restored data is then detectably wrong.
     """
     return b"\n".join(b"%d %b" % pair for pair in reversed(values))
 

@@ -27,7 +27,7 @@ class Scheduler(Protocol):
     def wait(self, until: Nanos, unless: Callable[[], bool], /) -> bool:
         """Block the current action until time ``until`` or until ``unless()`` is true.
 
-        Return whether the run is still in progress.
+        Return whether the run is still in progress when the wait ends.
         """
 
 

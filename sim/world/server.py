@@ -1,8 +1,8 @@
 """A simulated server that hosts one core node and can be killed, paused, slowed, powered off and restarted.
 
-Like any embedder, the ``Machine`` that runs the node calls only ``step`` and ``next_deadline`` (see
-docs/decisions/0007). Scheduled actions cannot be cancelled, so each timer records the process generation that set it,
-and stale timers are ignored.
+The simulator drives a node only through ``step`` and ``next_deadline``, like any application that embeds refjs (see
+docs/decisions/0007). A timer in the simulator cannot be cancelled. Each timer therefore records the server's restart
+count, and a timer that was set before the latest restart is ignored.
 """
 
 from __future__ import annotations
@@ -172,9 +172,9 @@ class Server(Generic[E]):
         return self.disk.fail_power(fate)
 
     def cut_in_write(self, writes: int, cut: Callable[[], None]) -> None:
-        """Schedule a power failure in the middle of a step, after ``writes`` more disk writes.
+        """Schedule a power failure that interrupts the server after ``writes`` more disk writes.
 
-        The callback ``cut`` is called at that point and must carry out the power failure.
+        When the power failure is due, the server calls ``cut``, which must carry out the failure.
         """
         self.disk.left, self._cut = writes, cut
 
@@ -286,7 +286,7 @@ class Server(Generic[E]):
 
 @final
 class Arrival(Generic[E]):
-    """An event in flight to a server, which the network calls on arrival."""
+    """An event in flight to a server. The network calls this object to deliver the event."""
 
     __slots__ = ("_event", "_server")
 
@@ -300,7 +300,7 @@ class Arrival(Generic[E]):
 
 @final
 class _HandOver(Generic[E]):
-    """A callback that delivers an event to one specific generation of a server process."""
+    """A callback that delivers an event to a server, unless the server process has terminated in the meantime."""
 
     __slots__ = ("_event", "_generation", "_server")
 

@@ -21,9 +21,10 @@ class ServerSettings:
 @final
 @dataclass(frozen=True, slots=True)
 class AccountSettings:
-    """Settings of the account that all clients use. A reload applies these settings, and 0 means unlimited.
+    """Settings of the account that all simulated clients use. A limit of 0 means unlimited.
 
-    A server that has account settings also gets a system account user for the operator.
+    Account settings take effect through a configuration reload. If a simulated server has account settings, it is also
+    configured with a system account user for the operator.
     """
 
     max_bytes: int = 0

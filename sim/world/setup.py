@@ -37,9 +37,10 @@ class Setup(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     shape: Shape = Shape.LAN
     """The network topology. ``latency_ns`` is the one-way latency between neighbouring endpoints."""
     routes_end: bool = False
-    """If true, peers detect a terminated process immediately because its routes close, as in refjs.
+    """Whether peers detect a terminated server immediately because its routes close, as they do in refjs.
 
-    If false, peers wait for a heartbeat timeout, as the Raft groups of nats-server do.
+    If this setting is false, peers detect a terminated server only after a heartbeat timeout, as the Raft groups of
+    nats-server do.
     """
 
     step_us: Millis = 0

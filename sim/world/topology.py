@@ -29,7 +29,7 @@ _TAIL: Final = tuple(round(-1000 * log(1 - (step + 0.5) / _STEPS)) for step in r
 """The quantiles of an exponential distribution with a mean of 1000."""
 
 _REMEMBERED: Final = 16
-"""The number of topologies to cache along with their paths. The runs of a campaign share one topology."""
+"""The number of network topologies to cache. Caching helps because many runs use the same topology."""
 _ZONES: Final = 3
 _REGIONS_MS: Final = ((0, 35, 110), (38, 0, 75), (118, 81, 0))
 """The one-way latencies in milliseconds between three regions, which differ by direction."""
@@ -77,9 +77,10 @@ def generate_spread(batched_rng: BatchedRng, spread_ns: Nanos) -> Nanos:
 
 @lru_cache(_REMEMBERED)
 def build(shape: Shape, servers: tuple[str, ...], clients: tuple[str, ...], latency_ns: Nanos) -> Graph:
-    """Return the topology graph for a shape. The graph is cached and shared, so callers must not modify it.
+    """Return the network graph for ``shape``. The graph is cached and shared, so callers must not modify it.
 
-    ``latency_ns`` is the one-way latency between neighbours, except on links whose latency the shape defines.
+    ``latency_ns`` is the one-way latency between neighbouring endpoints, except on links for which the topology sets
+    its own latency.
     """
     match shape:
         case Shape.LAN:

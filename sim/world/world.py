@@ -1,12 +1,13 @@
 """The discrete-event loop of the simulator, with a nanosecond clock and seeded random number generators.
 
-The event queue holds plain callbacks. Nodes are already state machines, and wrapping each callback in an event object
-would double the cost of a run. SimPy processes share the queue (see ``sim.world.processes``) and run before other
-callbacks that are due in the same nanosecond. Other callbacks with the same due time run in the order in which they
-were scheduled. Races are still explored, because every network delay is randomised at nanosecond resolution.
+The event queue holds plain callbacks. Server nodes are state machines and need no event objects, which would double the
+cost of a simulation. SimPy processes use the same event queue (see ``sim.world.processes``) and run before plain
+callbacks that are due in the same nanosecond. Plain callbacks with the same due time run in the order in which they
+were scheduled. Although simultaneous callbacks run in a fixed order, races are still explored, because every network
+delay is randomised at nanosecond resolution.
 
-A run is fully determined by its scenario and seed. Each subsystem has its own named random number generator, so
-consuming an extra random number in one subsystem does not affect any other subsystem.
+A simulation run is fully determined by its scenario and seed. Each subsystem has its own named random number generator,
+so consuming an extra random number in one subsystem does not affect any other subsystem.
 """
 
 from __future__ import annotations
@@ -31,12 +32,15 @@ STUCK_AFTER: Final = 100_000
 """The number of consecutive zero-delay actions after which the run is considered to be in an infinite loop."""
 
 _NEAR: Final = 8
-"""The number of queue entries to scan linearly before using binary search. Most new actions are due soon."""
+"""The number of event queue entries to scan linearly before switching to binary search.
+
+A linear scan is usually enough, because most newly scheduled callbacks belong near the head of the queue.
+"""
 
 
 @final
 class _Due:
-    """A queued action. The sort key ``turn`` is twice the due time, minus 1 if the action has priority."""
+    """A scheduled callback. Its sort key is twice its due time, minus 1 if it must run before others at that time."""
 
     __slots__ = ("action", "turn")
 
@@ -53,8 +57,8 @@ class StuckError(Exception):
 class World:
     """The simulated clock (in nanoseconds since the start of the run), the event queue, and seeded randomness.
 
-    The event queue is a sorted list with the next action at the end. Most new actions are due soon, so an insertion
-    moves only a few elements.
+    The event queue is a sorted list whose last element is the next callback to run. Most newly scheduled callbacks are
+    due soon, so inserting one into the list moves only a few elements.
     """
 
     __slots__ = ("_at_once", "_queue", "_until", "actions", "cues", "now", "seed")
@@ -78,15 +82,16 @@ class World:
         """Run ``action`` after ``delay`` nanoseconds.
 
         A scheduled action cannot be cancelled, so the action must check whether it is still needed. If ``first`` is
-        true, the action runs before all ordinary actions with the same due time, but after earlier ``first`` actions.
-        Raises ``StuckError`` if too many consecutive actions are scheduled with no delay.
+        true, the action runs before all ordinary actions with the same due time. Actions with ``first`` set and the
+        same due time run in the order in which they were scheduled. Raises ``StuckError`` if too many consecutive
+        actions are scheduled with no delay.
         """
         assert delay >= 0, "an action cannot be scheduled in the past"
         self.actions += 1
         self._at_once = 0 if delay else self._at_once + 1
         if self._at_once > STUCK_AFTER:
             raise StuckError(f"simulated time stopped advancing at {self.now} ns")
-        turn = (self.now + delay) << 1  # a shift, because compiled code allocates memory for large products
+        turn = (self.now + delay) << 1  # shift, because multiplying large integers allocates under mypyc
         if first:
             turn -= 1
         queue = self._queue
@@ -117,8 +122,8 @@ class World:
     def wait(self, until: Nanos, unless: Callable[[], bool]) -> bool:
         """Block the current action and run other actions, until time ``until`` or until ``unless()`` is true.
 
-        Return false if the end time given to ``run_until`` has been reached. Waits are nested: if two actions are
-        waiting, the first resumes only after the second has finished.
+        Return false if the simulation has reached the end time given to ``run_until``. If a second action starts
+        waiting while a first action is waiting, the first action cannot resume until the second has finished.
         """
         queue, end = self._queue, (min(until, self._until) << 1) - 1
         while not unless():
