@@ -1,6 +1,7 @@
 """refjs: a formally tested reference implementation of NATS JetStream.
 
-``docs/architecture.md`` describes the layers. A layer imports only from the layers below it.
+``docs/architecture.md`` describes how the refjs packages are organized into layers. A package may import only from
+packages in lower layers.
 """
 
 __version__ = "0.3.0"

@@ -12,7 +12,10 @@ CORE: Final = "compiled" if COMPILED else "interpreted"
 
 
 def why_interpreted() -> str:
-    """Return the reason the core was not compiled during installation, or an empty string in a source checkout."""
+    """Return the reason why installing refjs did not compile the core with mypyc.
+
+    Return an empty string if no reason was recorded, as in a source checkout.
+    """
     try:
         with open(f"{_HERE}/interpreted.txt", encoding="utf-8") as reported:  # noqa: PTH123
             return reported.read()

@@ -1,7 +1,8 @@
 """A replacement for ``dataclasses.dataclass`` that generates each method on first use.
 
-Generating the methods takes about 0.5 ms per class, which would be nearly half of refjs's import time. Most programs
-use only a few of the classes. Type checkers and mypyc see the standard decorator.
+The standard ``dataclass`` decorator takes about 0.5 ms per class, which would be nearly half of refjs's import time.
+Most programs use only a few of refjs's dataclasses. Type checkers and mypyc treat this replacement as the standard
+``dataclass`` decorator.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ _MAKING: Final = {
 }
 """The class attributes that each ``dataclass`` option affects."""
 _UNLIKE_OTHERS: Final = ("__init__", "__hash__", _PARAMETERS)
-"""The class attributes that are different for a frozen dataclass."""
+"""The class attributes that ``dataclass`` generates differently if the class is frozen."""
 
 
 def _lazy_dataclass(
@@ -43,7 +44,7 @@ def _lazy_dataclass(
         kept = {name: own[name] for name in (*fields, "__module__", "__post_init__") if name in own}
 
         def from_library(name: str) -> object:
-            """Generate the attribute ``name`` by applying the standard decorator to a class with the same fields."""
+            """Generate the class attribute ``name`` by applying the standard ``dataclass`` to a copy of the class."""
             parts = {part: name in names for part, names in _MAKING.items()}
             model = type(cls.__name__, (), {**kept, "__annotations__": fields, "__doc__": "Has the same fields."})
             dataclasses.dataclass(**parts, frozen=frozen and name in _UNLIKE_OTHERS, kw_only=kw_only)(model)
@@ -125,7 +126,10 @@ class _LateAttribute:
 
 
 def _equipped(cls: type[T], given: dict[str, object]) -> type[T]:
-    """Return ``cls`` with the attributes in ``given`` and with slots. A compiled class already has slots."""
+    """Return the class ``cls`` with ``__slots__`` and the attributes in ``given`` added.
+
+    A class that mypyc compiled already has a fixed set of attributes and does not need ``__slots__``.
+    """
     own = dict(vars(cls))
     if _COMPILED in own:
         for name in given.keys() - own.keys():

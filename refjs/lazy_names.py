@@ -1,6 +1,7 @@
 """Lazy re-exports, which let a package import a submodule only when one of its names is accessed.
 
-As a result, ``import refjs.testing`` is fast and does not require the optional dependencies of unused names.
+With lazy re-exports, ``import refjs.testing`` is fast, and an optional dependency is needed only if a name that depends
+on it is used.
 """
 
 from __future__ import annotations
@@ -11,7 +12,10 @@ from importlib import import_module
 
 
 def missing_extra(feature: str, extra: str, module: str = "") -> str:
-    """Return the error message for a ``feature`` that needs the pip extra ``extra`` because ``module`` is missing."""
+    """Return an error message that tells the user which pip extra to install to use ``feature``.
+
+    ``module`` is the name of the third-party module that could not be imported.
+    """
     reason = f" (the module {module} is missing)" if module else ""
     return f'{feature} needs the [{extra}] extra: run pip install ".[{extra}]" in a clone of the repository{reason}'
 
@@ -21,8 +25,8 @@ def lazy_names(
 ) -> tuple[Callable[[str], object], Callable[[], list[str]]]:
     """Return ``__getattr__`` and ``__dir__`` functions for a package that re-exports the names in ``modules``.
 
-    Names listed under the package's own name are submodules. If a dependency is missing, the ``ModuleNotFoundError``
-    message names the pip extra that installs the dependency.
+    If ``modules`` lists a name under the package itself, that name is imported as a submodule of the package. If a
+    dependency is missing, the ``ModuleNotFoundError`` message names the pip extra that installs the dependency.
     """
     homes = {name: module for module, names in modules.items() for name in names}
 
@@ -34,7 +38,7 @@ def lazy_names(
         except ModuleNotFoundError as error:
             missing = error.name or ""
             if missing.partition(".")[0] in {"refjs", "sim"}:
-                raise  # A module of this project is missing, so installing an extra would not help.
+                raise  # The missing module is part of refjs, so suggesting a pip extra would not help.
             raise ModuleNotFoundError(missing_extra(f"{package}.{name}", extra, missing), name=missing) from error
         setattr(sys.modules[package], name, found)
         return found

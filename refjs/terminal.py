@@ -1,8 +1,8 @@
 """Safe terminal output and progress reporting for ``refjs conform`` and ``refjs sim``.
 
-Both commands print text that comes from servers and from users' files. Untrusted text must never be interpreted as a
-terminal escape sequence or as rich markup. Style output with ``rich.text.Text`` or the ``style`` argument, never with
-markup.
+``refjs conform`` and ``refjs sim`` print untrusted text that comes from servers and from users' files. Untrusted text
+must never be interpreted as a terminal escape sequence or as markup for the rich library. Style terminal output with
+``rich.text.Text`` or the ``style`` argument, never with rich markup.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ def printable(text: str, *, multiline: bool = False) -> str:
 def make_console(*, stderr: bool = False, soft_wrap: bool = False, file: IO[str] | None = None) -> Console:
     """Return a console that prints text literally, without markup, emoji codes, highlighting or control characters.
 
-    Line feeds still start a new line, so pass a value through ``printable`` if it must stay on one line.
+    The console does not escape line feeds, so pass a value through ``printable`` if the value must stay on one line.
     """
     return _LiteralConsole(stderr=stderr, soft_wrap=soft_wrap, file=file, markup=False, emoji=False, highlight=False)
 
@@ -68,9 +68,9 @@ class _LiteralConsole(Console):
 class Progress:
     """A context manager that shows a job's progress on stderr, after the job has run for ``QUIET_SECONDS``.
 
-    On a terminal, a live progress bar is shown and erased when the job ends. If stderr is not a terminal, a plain line
-    is printed every ``LINE_SECONDS``. A background thread draws the progress, so a job that cannot count its steps
-    needs only the ``with`` statement. ``advance`` and ``update`` may be called from any thread.
+    On a terminal, a live progress bar is shown and erased when the job ends. If stderr is not a terminal, a plain
+    progress line is printed every ``LINE_SECONDS``. A background thread updates the progress display, so the display
+    stays live even if the job never calls ``advance``. ``advance`` and ``update`` may be called from any thread.
     """
 
     def __init__(self, description: str, total: int | None = None, *, completed: int = 0, unit: str = "") -> None:

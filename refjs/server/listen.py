@@ -11,7 +11,10 @@ from typing import Final, final
 from refjs.server.ports import RANDOM_PORT
 
 BACKLOG: Final = 1024
-"""The listen backlog. The value is also passed to asyncio, which would otherwise reset the backlog to 100."""
+"""The backlog argument for ``listen``.
+
+The backlog must also be passed to asyncio, which would otherwise reset it to 100.
+"""
 _PORT_MAX: Final = 65_535
 _LOCAL: Final = ("127.", "[::1]", "[fe80:")
 """The prefixes of loopback and link-local addresses, which are of no use to other machines."""
@@ -31,16 +34,19 @@ class Sockets:
     """Listening sockets that are opened early, before the rest of the server is imported."""
 
     def __init__(self, addresses: Iterable[tuple[str, int]] = ()) -> None:
-        """Listen on ``addresses`` in order, stopping at the first failure. ``take`` reports the failure later."""
+        """Open a listening socket on each of ``addresses`` in order, stopping at the first address that fails.
+
+        An address that cannot be bound raises an error only later, when ``take`` is called for that address.
+        """
         self._open: list[tuple[tuple[str, int], socket.socket]] = []
         with suppress(ListenError):
             for address in addresses:
                 self._open.append((address, listen(*address)))
 
     def take(self, host: str, port: int) -> socket.socket:
-        """Return the socket already opened for this address, or open a new socket.
+        """Return the listening socket that was opened in advance for an address, or open a new socket.
 
-        Each opened socket is returned only once. Raise ``ListenError`` if the address cannot be bound.
+        ``take`` never returns the same socket twice. Raise ``ListenError`` if the address cannot be bound.
         """
         for index, (address, _) in enumerate(self._open):
             if address == (host, port):
@@ -48,7 +54,7 @@ class Sockets:
         return listen(host, port)
 
     def close(self) -> None:
-        """Close the sockets that were opened but never taken."""
+        """Close the listening sockets that were opened in advance but never used."""
         while self._open:
             self._open.pop()[1].close()
 
@@ -118,6 +124,9 @@ def addresses(host: str, port: int) -> list[str]:
 
 
 def reachable(host: str, port: int) -> tuple[str, ...]:
-    """Return the addresses to advertise for a listener. A loopback address is used only as a last resort."""
+    """Return the addresses to advertise for a listener.
+
+    A loopback address is advertised only if the listener has no other address.
+    """
     found = addresses(host, port)
     return tuple([each for each in found if not each.startswith(_LOCAL)] or found[:1])

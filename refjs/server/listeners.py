@@ -1,7 +1,8 @@
 """The client listeners: their sockets, the TLS settings for new connections, and the related INFO fields.
 
-The sockets are bound first, so that the ports are known before they are advertised. The listeners start accepting
-connections after the broker has been created. They are closed when the server enters lame duck mode or shuts down.
+The listening sockets are bound first, so that the server knows the actual ports before advertising them. The listeners
+start accepting connections after the broker has been created. The client listeners are closed when the server enters
+lame duck mode or shuts down.
 """
 
 from __future__ import annotations
@@ -88,18 +89,18 @@ class ClientListener:
     def reload(self, options: ServerOptions) -> None:
         """Use the TLS settings of ``options`` for new connections.
 
-        If the settings are invalid, raise ``StartError`` and keep the current settings.
+        If the new TLS settings are invalid, raise ``StartError`` and keep the current TLS settings.
         """
         tls = tls_settings(options.tls)
         self._options = replace(self._options, tls=options.tls, allow_non_tls=options.allow_non_tls)
         self._tls = tls
 
     def urls(self) -> list[str]:
-        """Return the listener's URLs for the ports file."""
+        """Return the listener's URLs for the file that ``--ports_file_dir`` creates."""
         return [f"nats://{address}" for address in addresses(self._options.host, self.port)]
 
     def advertised(self) -> tuple[str, ...]:
-        """Return the addresses that other servers in the cluster advertise to their clients for this server."""
+        """Return this server's client addresses, which the other servers in the cluster pass on to their clients."""
         options = self._options
         if options.client_advertise:
             return (at(*split_address(options.client_advertise, self.port)),)
@@ -150,7 +151,7 @@ class Listeners:
             self.websocket.reload(options.websocket)
 
     def connect_urls(self) -> tuple[tuple[str, ...], tuple[str, ...]]:
-        """Return the TCP and WebSocket addresses that cluster peers advertise for this server (PRO-INF-007)."""
+        """Return this server's TCP and WebSocket addresses, which its peers advertise to clients (PRO-INF-007)."""
         urls = self.client.advertised()
         return urls, () if self.websocket is None else self.websocket.advertised()
 

@@ -85,7 +85,7 @@ class Monitor:
 
     def _page(self, name: str, query: Mapping[str, str]) -> Reply:
         if name in COUNTED:
-            self._gauges.count(f"/{name}")  # Count the request first, so that a page includes its own request.
+            self._gauges.count(f"/{name}")  # Count first, so that the page's statistics include this request.
         page = self._look(name, query)
         if page is None:
             return _not_found()

@@ -26,9 +26,12 @@ TIMEOUT_SECONDS: Final = 5.0
 _LINGER_SECONDS: Final = 0.5
 _READ_SIZE: Final = 1 << 16
 _BODY_MAX: Final = 1 << 18
-"""The maximum size of a request body that is read and discarded to keep the connection reusable."""
+"""The largest HTTP request body that the server reads and discards in order to keep the connection open."""
 _ORIGIN: Final = re.compile(rb"[A-Za-z][A-Za-z0-9+.-]*://[^/?#]*")
-"""The scheme and host of an absolute URL, which clients send when they expect a proxy (RFC 9112, section 3.2.2)."""
+"""Matches the scheme and host at the start of an absolute URL in an HTTP request line.
+
+HTTP clients send an absolute URL when they believe that they are talking to a proxy (RFC 9112, section 3.2.2).
+"""
 _BAD_ESCAPE: Final = re.compile(rb"%(?![0-9A-Fa-f]{2})")
 _HOST: Final = re.compile(rb"[A-Za-z0-9!$%&'()*+,.:;=\[\]_~-]*")
 _ERROR_TEXTS: Final = {
@@ -100,7 +103,10 @@ class _HttpConnection:
         return stays
 
     async def _read(self, request: RequestReader) -> bool:
-        """Read a request and its body. Return False if the body is incomplete, withheld or too large."""
+        """Read an HTTP request and its body.
+
+        Return False if the body is incomplete or too large, or if the client is waiting for ``100 Continue``.
+        """
         try:
             request.receive(self._early)
             while not request.is_whole:
@@ -128,7 +134,7 @@ class _HttpConnection:
         if head.target == b"*":
             return _NOTHING if head.method == b"OPTIONS" else _NOTHING._replace(status=HTTPStatus.BAD_REQUEST)
         if head.method == b"CONNECT":
-            return self._answer("")  # The target of CONNECT is a host, not a page.
+            return self._answer("")  # An HTTP CONNECT request names a host instead of a page.
         target = head.target
         origin = _ORIGIN.match(target)
         if origin is not None:
@@ -176,7 +182,7 @@ def _encoded(reply: Reply, head: h11.Request, *, stays: bool) -> bytes:
     if reply.status == HTTPStatus.NOT_FOUND:
         lines.append("X-Content-Type-Options: nosniff")
     lines += [f"Date: {formatdate(usegmt=True)}", f"Content-Length: {len(reply.body)}"]
-    if stays == is_old:  # Send the header only if the behaviour differs from the HTTP version's default.
+    if stays == is_old:  # Send a Connection header only to override the HTTP version's keep-alive default.
         lines.append(f"Connection: {'keep-alive' if stays else 'close'}")
     return "\r\n".join([*lines, "", ""]).encode("latin-1") + (b"" if head.method == b"HEAD" else reply.body)
 

@@ -59,7 +59,7 @@ class MonitorListener:
             raise StartError(f"Can't start monitoring: {error}") from error
 
     def urls(self) -> list[str]:
-        """Return the listener's URLs for the ports file."""
+        """Return the listener's URLs for the file that ``--ports_file_dir`` creates."""
         return [f"{self._scheme}://{address}" for address in addresses(self._host, self.port)]
 
     def close(self) -> None:

@@ -21,7 +21,7 @@ from refjs.types.profile import DEFAULT
 from refjs.types.units import MINUTE, SECOND, Nanos
 
 VERSION: Final = DEFAULT.release
-"""The nats-server version that refjs advertises and matches."""
+"""The nats-server version that refjs emulates and reports to clients."""
 
 MAX_PAYLOAD: Final = 1 << 20
 MAX_CONTROL_LINE: Final = 4096
@@ -35,7 +35,10 @@ MAX_CONNECTIONS: Final = 65_536
 @final
 @dataclass(frozen=True, slots=True)
 class TlsConfig:
-    """The TLS settings of a listener or of outbound connections (CFG-TOP-010). File names are kept as configured."""
+    """The TLS settings of a listener or of outbound connections (CFG-TOP-010).
+
+    File paths are stored exactly as they appear in the configuration.
+    """
 
     cert_file: str = ""
     key_file: str = ""
@@ -53,7 +56,7 @@ class TlsConfig:
     timeout: Nanos = 2 * SECOND
     """The timeout for the TLS handshake."""
     cipher_suites: tuple[str, ...] = ()
-    """The IANA names of the allowed cipher suites. If the list is empty, the defaults are used."""
+    """The IANA names of the allowed cipher suites. An empty list selects the default cipher suites."""
     curve_preferences: tuple[str, ...] = ()
     """The allowed curves, named as in nats-server (``X25519``, ``CurveP256``). An empty list selects the defaults."""
     min_version: str = "1.2"
@@ -62,7 +65,10 @@ class TlsConfig:
     handshake_first: bool = False
     """Whether the TLS handshake happens before the server sends INFO (PRO-AUT-012)."""
     handshake_first_fallback: Nanos = 0
-    """How long to wait for a TLS handshake before sending INFO anyway. 0 disables the fallback, and ``auto`` is 50 ms.
+    """How long the server waits for a client to start TLS before it sends INFO unencrypted.
+
+    A value of 0 means that the server never sends INFO before the TLS handshake. The setting ``handshake_first: auto``
+    selects a delay of 50 ms.
     """
     connection_rate_limit: int = 0
     """The maximum number of TLS handshakes per second, or 0 for no limit."""
@@ -78,7 +84,10 @@ class TlsConfig:
 @final
 @dataclass(frozen=True, slots=True)
 class WebSocketConfig:
-    """The WebSocket listener settings (CFG-WS-001). Credentials set here override the ``authorization`` block."""
+    """The WebSocket listener settings (CFG-WS-001).
+
+    For WebSocket clients, credentials in the ``websocket`` block override the top-level ``authorization`` block.
+    """
 
     host: str = ANY_HOST
     port: int = 0
@@ -131,12 +140,12 @@ class LeafRemote:
     """A user nkey seed (``SU...``) for authenticating with the hub."""
     tls: TlsConfig | None = None
     hub: bool = False
-    """Whether this server acts as the hub, even though it initiates the connection."""
+    """Whether this server takes the hub role on a leaf node connection that it opens itself."""
     deny_imports: tuple[str, ...] = ()
     deny_exports: tuple[str, ...] = ()
     no_randomize: bool = False
     compression: str = ""
-    """The compression mode of this remote. If the value is empty, the mode of the leaf node block applies."""
+    """The compression mode of this leaf node remote, or an empty string to use the ``leafnodes`` block's mode."""
     websocket_compression: bool = False
     websocket_no_masking: bool = False
     first_info_timeout: Nanos = SECOND
@@ -149,7 +158,10 @@ class LeafRemote:
 @final
 @dataclass(frozen=True, slots=True)
 class LeafConfig:
-    """The leaf node settings (CFG-LEAF-001), which define the listener (unless ``port`` is 0) and the remotes."""
+    """The leaf node settings (CFG-LEAF-001), which define the leaf node listener and the hubs to connect to.
+
+    A ``port`` of 0 disables the leaf node listener.
+    """
 
     host: str = ANY_HOST
     port: int = 0
@@ -159,7 +171,10 @@ class LeafConfig:
     password: str = ""
     nkey: str = ""
     account: str = ""
-    """The account for leaf nodes that authenticate as ``user`` or without credentials (``$G`` if empty)."""
+    """The account that inbound leaf nodes bind to if they log in as ``user`` or without credentials.
+
+    An empty string selects the global account ``$G``.
+    """
     users: tuple[LeafUser, ...] = ()
     auth_timeout: Nanos = 2 * SECOND
     tls: TlsConfig | None = None
@@ -206,7 +221,7 @@ class MonitorConfig:
     """The monitoring listener settings (CFG-TOP-009). A port of 0 disables the listener."""
 
     host: str = ""
-    """The host for HTTP monitoring. If the value is empty, the client listener's host is used."""
+    """The host for HTTP monitoring, or an empty string to use the same host as the client listener."""
     port: int = 0
     tls_host: str = ""
     tls_port: int = 0
@@ -240,7 +255,10 @@ class ResolverConfig:
     """The trusted operators and the account resolver settings."""
 
     operators: tuple[str, ...] = ()
-    """The operator JWTs. If the configuration names a file, the value is the file's contents."""
+    """The JWTs of the trusted operators.
+
+    If the configuration gives the path of a JWT file, this field holds the JWT from that file.
+    """
     trusted_keys: tuple[str, ...] = ()
     kind: ResolverKind = ResolverKind.NONE
     url: str = ""
@@ -269,7 +287,10 @@ class ResolverConfig:
 
 
 class NotServed(NamedTuple):
-    """A nats-server setting that refjs does not support, and its location in the file (empty for a flag)."""
+    """A nats-server setting that refjs does not support, and the setting's location in the configuration file.
+
+    The location is empty if the setting was given as a command-line flag.
+    """
 
     name: str
     location: str = ""
@@ -312,7 +333,7 @@ class JetStreamConfig:
     """The maximum number of queued JetStream API requests in a cluster, or 0 for nats-server's default."""
     info_queue_limit: int = 0
     by_block: bool = False
-    """Whether JetStream was configured with a block, as opposed to a flag or a single value such as ``enabled``."""
+    """Whether JetStream was enabled by a ``jetstream { ... }`` block, not by a flag or ``jetstream: enabled``."""
 
 
 @final
@@ -351,10 +372,10 @@ class ServerOptions:
     log_time: bool = True
     log_time_utc: bool = False
     log_json: bool = False
-    """Whether each log line is a JSON object. This option can only be set with the refjs flag ``--log_json``."""
+    """Whether each log line is a JSON object. JSON logging can only be enabled with the flag ``--log_json``."""
     pid_file: str = ""
     ports_file_dir: str = ""
-    # The following options come from the configuration file. Some of them can also be set with flags.
+    # The following options come from the configuration file, although some also have a command-line flag.
     config_file: str = ""
     """The path of the configuration file as the user gave it, or an empty string if there is no file."""
     config_digest: str = ""
@@ -362,7 +383,10 @@ class ServerOptions:
     config_warnings: str = ""
     """The warnings about the configuration file, one per line. The warnings are printed only at startup."""
     not_served: tuple[NotServed, ...] = ()
-    """The configured settings that refjs does not support. With ``--strict``, they prevent startup (CFG-CLI-010)."""
+    """The configured settings that refjs does not support.
+
+    With ``--strict``, the server refuses to start if any unsupported setting is configured (CFG-CLI-010).
+    """
     client_advertise: str = ""
     tags: tuple[str, ...] = ()
     metadata: tuple[tuple[str, str], ...] = ()
@@ -376,12 +400,12 @@ class ServerOptions:
     no_header_support: bool = False
     no_fast_producer_stall: bool = False
     default_js_domains: tuple[tuple[str, str], ...] = ()
-    """Pairs of an account name and the default domain for that account's JetStream requests."""
+    """Pairs that map an account name to the JetStream domain that the account uses by default."""
     feature_flags: tuple[tuple[str, bool], ...] = ()
     limits: Limits = field(default_factory=Limits)
     security: SecurityConfig = field(default_factory=SecurityConfig)
     single_user: bool = False
-    """Whether the only user was configured with ``user`` and ``password`` rather than in a ``users`` list."""
+    """Whether the configuration defines one user with ``user`` and ``password`` instead of a ``users`` list."""
     tls: TlsConfig | None = None
     """The TLS settings of the client listener."""
     allow_non_tls: bool = False

@@ -37,7 +37,10 @@ class _Reloadable(NamedTuple):
 
 
 def _hidden(key: str) -> str:
-    """Return a short fingerprint of a key. nats-server would log the key itself."""
+    """Return a short fingerprint of a secret key, which the log shows in place of the key.
+
+    nats-server logs the secret key itself in the equivalent log line.
+    """
     return f"[{sha256(key.encode()).hexdigest()[:6]}]" if key else ""
 
 
@@ -108,7 +111,7 @@ _LOGGED_LAST: Final = (
 
 
 _NO_PID_FILE: Final = "Reloaded: pid_file = "
-"""The log line for a removed ``pid_file`` setting. This line is suppressed."""
+"""The log line that a reload would produce if ``pid_file`` were removed, which refjs leaves out of the log."""
 
 
 def changes(old: ServerOptions, new: ServerOptions) -> list[str]:
@@ -143,10 +146,10 @@ def changes(old: ServerOptions, new: ServerOptions) -> list[str]:
 
 
 def with_known_records(old: ServerOptions, new: ServerOptions) -> ServerOptions:
-    """Return ``new``, reusing the objects from ``old`` for unchanged accounts and users.
+    """Return the options ``new``, reusing the objects from ``old`` for unchanged accounts and users.
 
-    This function runs in the thread that parses the file. The event loop can then detect unchanged entries with a fast
-    identity check.
+    The slow comparison of old and new accounts runs in the worker thread that parses the configuration file. Because
+    unchanged objects are reused, the event loop can recognize an unchanged account or user with a fast ``is`` check.
     """
     known = {account.name: account for account in old.security.accounts}
     accounts = tuple(_known_account(known.get(account.name), account) for account in new.security.accounts)
@@ -181,7 +184,8 @@ def _links(old: ServerOptions, new: ServerOptions) -> Iterator[str]:
     if before is not None and after is not None and after.name not in ("", before.name):
         yield f"Cluster name updated to {after.name}"
     has_remotes = old.leafnodes is not None and bool(old.leafnodes.remotes)
-    if has_remotes or _without_routes(before) != _without_routes(after):  # Any remote triggers this line.
+    # If any leaf node remote is configured, every reload logs "Reloaded: cluster".
+    if has_remotes or _without_routes(before) != _without_routes(after):
         yield "Reloaded: cluster"
     if has_remotes:
         yield from leafnode_reload.changes(old.leafnodes, new.leafnodes)

@@ -59,14 +59,14 @@ if TYPE_CHECKING:
 _WINDOW: Final = 32
 """The maximum number of Raft append messages in flight to a follower.
 
-The window is large enough for everything that clients publish while the follower fsyncs, and limits the data in flight
-to 8 MiB.
+32 append messages can carry everything that clients publish while a follower is waiting for an fsync. The limit of 32
+append messages caps the unacknowledged data per follower at 8 MiB.
 """
 _TEMPORARY: Final = "The option `default_js_domain` is a temporary backwards compatibility measure and will be removed"
 
 
 class _Dependencies(TypedDict):
-    """The services that the process provides to the broker."""
+    """The services, such as storage and cryptography, that the server passes to the broker's constructor."""
 
     crypto: LibraryCrypto
     outside: ExternalServices
@@ -74,9 +74,10 @@ class _Dependencies(TypedDict):
 
 
 def _identity_of(options: ServerOptions) -> Identity:
-    """Return real keys if the server may need to sign, and a random identity without private keys otherwise.
+    """Return the server's identity, which has private keys only if the server may need to sign messages.
 
-    If any user has an nkey, real keys are generated too, so that PyNaCl is loaded before the first login.
+    The server also generates private keys if any user has an nkey, so that PyNaCl is loaded at startup instead of
+    during a client's login.
     """
     security, resolver = options.security, options.resolver
     has_nkeys = any(user.nkey for account in security.accounts for user in account.users)
@@ -95,7 +96,7 @@ class Server:
     """
 
     def __init__(self, options: ServerOptions, log: Log, sockets: Sockets | None = None) -> None:
-        """Create a server that listens on ``sockets``. By default, ``start`` opens the sockets."""
+        """Create a server that listens on ``sockets``. If no sockets are given, ``start`` opens new sockets."""
         self.options = options
         self._sockets = sockets
         self.log = log
@@ -215,7 +216,7 @@ class Server:
             _set_placement(node.cluster, options)
         if self._routes is not None and options.cluster is not None:
             self._routes.reload(options.cluster, *self._reached(options.cluster))
-        # Every reload disconnects the users that an auth callout admitted.
+        # If an auth callout is configured, every reload disconnects the users that the callout authenticated.
         everybody = options.security.callout is not None
         if everybody or (before.security, before.resolver) != (options.security, options.resolver):
             if isinstance(self._outside.claims, MemoryClaims):
@@ -260,7 +261,7 @@ class Server:
             self._node.close()
         if self._routes is not None:
             self._routes.close()
-        await asyncio.sleep(0)  # The transports close in the next iteration of the event loop.
+        await asyncio.sleep(0)  # asyncio closes the sockets in the next iteration of the event loop.
         self._close_store()
 
     def on_disconnect(self, left: Callable[[], None]) -> None:
@@ -354,7 +355,8 @@ class Server:
                 self._open_store()
             except StartError as error:
                 self.log.write(Level.ERROR, str(error))
-                self.options = replace(self.options, jetstream=False)  # The next reload will try again.
+                # The next reload tries to enable JetStream again.
+                self.options = replace(self.options, jetstream=False)
                 return
         node.switch_jetstream(self._disk if self.options.jetstream else None, self._store_keys())
         if not self.options.jetstream:
@@ -370,7 +372,7 @@ class Server:
             raise StartError(f"{failed}: insufficient storage resources available (10047)")
 
     def _trust(self) -> SecurityConfig:
-        """Return the security configuration. In operator mode, also set up the store for account JWTs."""
+        """Return the security configuration. In operator mode, also set up the storage for account JWTs."""
         security, resolver = self._secured(self.options), self.options.resolver
         claims: ClaimStore = MemoryClaims()
         if resolver.in_use:
@@ -380,16 +382,19 @@ class Server:
         return security
 
     def _secured(self, options: ServerOptions) -> SecurityConfig:
-        """Return the security configuration with any trusted operators. Raise ``StartError`` if it is invalid."""
+        """Return the security configuration with any trusted operators added.
+
+        Raise ``StartError`` if the operator settings are invalid.
+        """
         in_use = options.resolver.in_use
         return operators.trusting(options, self._crypto.signature_matches) if in_use else options.security
 
     def _reached(self, config: ClusterConfig) -> tuple[tuple[str, ...], tuple[str, ...]]:
-        """Return the TCP and WebSocket addresses that cluster peers should advertise for this server."""
+        """Return this server's TCP and WebSocket addresses, which its peers should advertise to clients."""
         return ((), ()) if config.no_advertise or self._retired else self.listeners.connect_urls()
 
     def _join(self, config: ClusterConfig, sockets: Sockets) -> Routes:
-        """Create the route manager for the cluster, without opening it."""
+        """Create the ``Routes`` object for the cluster, without accepting or opening any routes yet."""
         import secrets
 
         from refjs.cluster.hello import Hello
@@ -496,7 +501,7 @@ class Server:
         return encryption.ConfiguredKeys(js.cipher, js.key, js.prev_key) if js.key else NoKeys()
 
     def _profile(self) -> Profile:
-        """Return the behaviour profile of the matched nats-server release, with the configured overrides."""
+        """Return the behaviour profile of the emulated nats-server release, with the configured overrides applied."""
         js = self.options.js
         most = js.default_max_consumers or DEFAULT.default_max_consumers
         return replace(DEFAULT, strict_json=js.strict, default_max_consumers=most)
@@ -511,8 +516,9 @@ class Server:
     def _unhandled(self, _loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
         """Handle an uncaught exception from the event loop.
 
-        An I/O error or an error in a single connection is only logged. Any other exception is a bug and stops the
-        server. Exceptions from the broker never reach this handler, because ``EventLoop`` catches them.
+        An I/O error or an error in a single connection is logged and does not stop the server. An uncaught exception
+        that is neither an I/O error nor specific to one connection is a bug and stops the server. Exceptions from the
+        broker never reach this handler, because ``EventLoop`` catches them.
         """
         error = context.get("exception")
         if not isinstance(error, Exception) or isinstance(error, OSError) or "protocol" in context:
@@ -526,7 +532,7 @@ class Server:
 
 
 def _set_placement(member: Node, options: ServerOptions) -> None:
-    """Set the node's placement tags, and the placement rules that it applies as the meta leader."""
+    """Set this server's placement tags, and the rules for placing streams when this server is the meta leader."""
     from refjs.cluster.placement import Spread
 
     member.cluster.tags = list(options.tags)

@@ -1,4 +1,7 @@
-"""A random ID for a server that never signs anything. Skipping key generation saves startup time and memory."""
+"""A random server ID for a server that has no need for a signing key.
+
+Using a random ID instead of generating a key pair saves startup time and memory.
+"""
 
 from __future__ import annotations
 
@@ -17,7 +20,11 @@ class RandomIdentity:
         self.xkey = encode_public(Role.CURVE, os.urandom(KEY_SIZE))
 
     def sign(self, message: bytes) -> NoReturn:
-        """Raise ``AssertionError``. Only auth callouts need signatures, and a server with a callout has real keys."""
+        """Raise ``AssertionError``, because this identity has no private key.
+
+        A server signs messages only for auth callouts, and a server with an auth callout uses ``ServerKeys`` instead of
+        this class.
+        """
         raise AssertionError(message)
 
     def seal(self, message: bytes, xkey: str) -> NoReturn:

@@ -37,7 +37,7 @@ _UNSAFE: Final = "Websocket not configured with TLS. DO NOT USE IN PRODUCTION!"
 def own_security(options: ServerOptions) -> SecurityConfig | None:
     """Return the authentication settings of the ``websocket`` block, or None if the block has none (CFG-WS-005).
 
-    For WebSocket clients, these settings replace the server's authentication settings.
+    For WebSocket clients, the authentication settings in the ``websocket`` block replace the server-wide settings.
     """
     config = options.websocket
     if config is None or not (config.user or config.token or config.no_auth_user):
@@ -99,17 +99,20 @@ class WebSocketListener:
             log.write(Level.WARN, _UNSAFE)
 
     def reload(self, config: WebSocketConfig) -> None:
-        """Apply ``config`` to new connections, keeping the listen address. Raise ``StartError`` if it is invalid."""
+        """Apply ``config`` to new WebSocket connections, without changing the listen address.
+
+        Raise ``StartError`` if the new configuration is invalid.
+        """
         tls = tls_settings(config.tls)
         self._config = replace(config, host=self._config.host, port=self._config.port)
         self._tls = tls
 
     def urls(self) -> list[str]:
-        """Return the listener's URLs for the ports file."""
+        """Return the listener's URLs for the file that ``--ports_file_dir`` creates."""
         return [f"{self._scheme}://{address}" for address in addresses(self._config.host, self.port)]
 
     def advertised(self) -> tuple[str, ...]:
-        """Return the addresses that other servers in the cluster advertise to their clients for this server."""
+        """Return this server's WebSocket addresses, which the other servers in the cluster pass on to their clients."""
         if self._config.advertise:
             return (at(*split_address(self._config.advertise, self.port)),)
         return reachable(self._config.host, self.port)

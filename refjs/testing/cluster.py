@@ -26,7 +26,8 @@ def free_ports(count: int) -> list[int]:
 class ClusterProcesses:
     """A fully connected cluster of server processes named ``n1``, ``n2`` and so on.
 
-    With ``proxied``, all routes pass through the ``RouteProxy`` in the attribute ``proxy``.
+    If ``proxied`` is true, all route traffic passes through a ``RouteProxy``, which a test can use to create
+    partitions. The ``RouteProxy`` is available as the attribute ``proxy``.
     """
 
     def __init__(

@@ -1,6 +1,7 @@
 """Converts the durations of the public API, which are strings such as ``"30s"``, ``timedelta`` values or numbers.
 
-The core uses integer nanoseconds and cannot import ``datetime``, so callers convert durations with this module.
+The deterministic core measures time in integer nanoseconds and is not allowed to import ``datetime``. Code outside the
+core uses this module to convert a duration before passing it to the core.
 """
 
 from __future__ import annotations
@@ -12,7 +13,10 @@ from refjs.types.time_text import parse_duration
 from refjs.types.units import MICROSECOND, MILLISECOND, Nanos
 
 Duration: TypeAlias = str | timedelta | float
-"""A duration given as a string in Go's syntax, a ``timedelta``, or a number whose unit depends on the function."""
+"""A duration, given as a Go-style string such as ``"30s"``, a ``timedelta`` or a number.
+
+Each function that accepts a duration documents the unit of a plain number.
+"""
 
 
 def nanoseconds(duration: Duration, *, unit: Nanos = 1) -> Nanos:

@@ -1,7 +1,7 @@
 """Helpers that create operator, account and user keys and JWTs for tests of operator mode (PRO-AUT-004).
 
-Each JWT helper takes the fields of the ``nats`` claim as keyword arguments and adds only the standard fields. A test
-can use ``token`` to omit fields or set invalid values.
+Each function that creates a JWT puts its keyword arguments into the JWT's ``nats`` claim, and adds only the standard
+fields. To build a JWT with missing or invalid fields, a test can call the low-level function ``token``.
 """
 
 from __future__ import annotations
@@ -26,10 +26,13 @@ UNLIMITED: Final[dict[str, object]] = {
     "conn": -1,
     "leaf": -1,
 }
-"""Account limits that leave everything unlimited but do not enable JetStream."""
+"""Account limits that set no maximum on any resource and leave JetStream disabled."""
 
 JETSTREAM: Final[dict[str, object]] = {"mem_storage": -1, "disk_storage": -1, "streams": -1, "consumer": -1}
-"""Account limits that enable unlimited JetStream. Combine these limits with ``UNLIMITED``."""
+"""Account limits that enable JetStream with no storage, stream or consumer limit.
+
+Merge ``JETSTREAM`` with ``UNLIMITED`` to get a complete set of account limits.
+"""
 
 _COUNT: Final = itertools.count(1)
 
@@ -69,7 +72,7 @@ def token(kind: str, subject: str, signer: Key, body: dict[str, object]) -> str:
     """Return a JWT of type ``kind`` for ``subject``, signed by ``signer``.
 
     ``body["name"]`` and the entries of ``body["claims"]`` (such as ``exp``, ``nbf``, ``iat`` and ``aud``) become
-    top-level claims. All other entries of ``body`` go into the ``nats`` claim.
+    top-level claims. Every entry of ``body`` except ``name`` and ``claims`` goes into the JWT's ``nats`` claim.
     """
     inner = dict(body)
     name, claims = inner.pop("name", ""), inner.pop("claims", {})
@@ -114,7 +117,7 @@ def user_token(user: Key, account: Key, **body: object) -> str:
 
 
 def scoped_user_token(user: Key, signer: Key, account: str, **body: object) -> str:
-    """Return a user JWT whose limits come from the scope of ``signer``, which is a signing key of ``account``."""
+    """Return a user JWT that takes its limits from ``signer``, a scoped signing key of ``account``."""
     return token("user", user.public, signer, {"name": "user", "issuer_account": account, **body})
 
 

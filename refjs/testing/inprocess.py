@@ -30,8 +30,8 @@ _T = TypeVar("_T")
 class InProcessServer:
     """A context manager that runs a JetStream server on a free port of 127.0.0.1.
 
-    The log and the store are kept in a temporary directory, which is deleted on exit. ``options`` can specify another
-    store directory.
+    The server's log and JetStream files are kept in a temporary directory, which is deleted on exit. To keep the
+    JetStream files elsewhere, set a store directory in ``options``.
     """
 
     def __init__(self, options: ServerOptions | None = None) -> None:
@@ -80,7 +80,7 @@ class InProcessServer:
     def advance(self, duration: Duration) -> None:
         """Advance the server's clock by ``duration``, such as ``"30s"``. A plain number means nanoseconds.
 
-        Timers that become due during that time fire in order.
+        All timers that expire while the clock is being advanced fire in deadline order.
         """
         self._call(self._advance(nanoseconds(duration)))
 

@@ -1,12 +1,13 @@
 """The pytest plugin, which provides refjs servers as fixtures.
 
-pytest loads the plugin automatically when refjs is installed. Each test gets a new server from these fixtures:
+pytest loads the plugin automatically when refjs is installed. Each of the following fixtures gives every test a new
+server:
 
 - ``refjs_server``: a JetStream server on a free port, with an ``advance`` method that moves its clock forward.
 - ``virtual_server``: a server that uses no sockets and runs in virtual time.
 
-pytest also loads the plugin for projects that use neither fixture. The server code is therefore imported only when a
-test requests a fixture.
+pytest loads the refjs plugin even for projects that use no refjs fixture. To keep pytest's startup fast, the plugin
+imports the server code only when a test requests a refjs fixture.
 """
 
 from __future__ import annotations
@@ -31,7 +32,7 @@ def refjs_server() -> Iterator[InProcessServer]:
     except ModuleNotFoundError as error:
         missing = error.name or ""
         if missing.partition(".")[0] == "refjs":
-            raise  # A refjs module is missing, so installing an extra would not help.
+            raise  # The missing module is part of refjs, so suggesting a pip extra would not help.
         message = missing_extra("the fixture refjs_server", "server", missing)
         raise pytest.fail.Exception(message, pytrace=False) from None
     with InProcessServer() as server:

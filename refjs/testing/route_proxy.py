@@ -19,8 +19,9 @@ _NAME: Final = re.compile(rb'"server_name":"([^"]+)"')
 class RouteProxy:
     """Forwards route connections to the servers in ``ports``, which maps server names to route ports.
 
-    The proxy identifies the dialing server by the name in its handshake. Traffic to and from a server in ``isolated``
-    is held until the partition is healed, as if a cable had been unplugged temporarily.
+    The proxy reads the server name in the route handshake to find out which server opened a connection. The proxy holds
+    back all traffic to and from a server in the set ``isolated`` until the partition is healed, as if a cable had been
+    unplugged temporarily.
     """
 
     def __init__(self, ports: dict[str, int]) -> None:

@@ -1,7 +1,7 @@
 """A server without sockets, which has in-memory clients and a clock that only the caller advances.
 
-The same seed and the same calls always produce the same bytes. Timers fire in deadline order, no matter how far the
-clock is advanced in one call.
+Given the same seed and the same sequence of calls, a ``VirtualServer`` always sends the same bytes to its clients.
+Timers fire in deadline order, no matter how far the clock is advanced in one call.
 """
 
 from __future__ import annotations
@@ -37,12 +37,12 @@ class VirtualClient:
         self._arrived: list[bytes] = []
 
     def send(self, data: bytes) -> None:
-        """Deliver ``data`` to the server as a single read. Do nothing if the connection is closed."""
+        """Deliver ``data`` to the server as if from one socket read. Do nothing if the connection is closed."""
         if not self.closed:
             self._server.feed(self.conn, data)
 
     def receive(self) -> bytes:
-        """Return the bytes that the server has sent since the previous call."""
+        """Return the bytes that the server has sent to this client since the previous call to ``receive``."""
         arrived = b"".join(self._arrived)
         self._arrived.clear()
         return arrived
@@ -54,11 +54,11 @@ class VirtualClient:
             self._server.leave(self.conn)
 
     def deliver(self, data: bytes) -> None:
-        """Queue data for the client to receive. The server calls this method."""
+        """Queue data from the server for the client to receive. Only ``VirtualServer`` should call this method."""
         self._arrived.append(data)
 
     def end(self, reason: str) -> None:
-        """Mark the connection as closed by the server. The server calls this method."""
+        """Mark the connection as closed by the server. Only ``VirtualServer`` should call this method."""
         self.closed = True
         self.close_reason = reason
 
@@ -84,7 +84,7 @@ class VirtualServer(Driver[Broker, VirtualClient]):
         super().__init__(self._new_broker(now=now, seed=seed), now)
 
     def connect(self) -> VirtualClient:
-        """Open a client connection. The server's INFO is ready to receive when this method returns."""
+        """Open a client connection. The server's INFO line is already waiting when ``connect`` returns."""
         client = VirtualClient(self, self.next_conn())
         self.accept(client)
         return client
@@ -108,4 +108,4 @@ class VirtualServer(Driver[Broker, VirtualClient]):
 
     def _disconnect(self, client: VirtualClient, reason: str) -> None:
         client.end(reason)
-        self.leave(client.conn)  # Notify the broker of the disconnect before the remaining effects run.
+        self.leave(client.conn)  # Report the disconnect to the broker before executing its remaining effects.

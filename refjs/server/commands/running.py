@@ -46,7 +46,7 @@ objects are low, so that each garbage collection pauses the server only briefly.
 _IDLE_SECONDS: Final = 1
 """How long after the first client connects the server starts returning free memory to the OS.
 
-A server that exits within a second of its first connection never has to set up ``MemoryTrimmer``.
+A server that exits within a second of its first connection never has to import the code that releases memory.
 """
 _ENDING: Final = {signal.SIGINT: CLEAN, signal.SIGQUIT: BROKEN}
 _TRAPPED: Final = {

@@ -48,7 +48,7 @@ _PING_INTERVAL: Final[Nanos] = 2 * SECOND
 _PING_MAX: Final = 2
 _REPEATED: Final[Nanos] = 60 * SECOND
 _ALIVE: Final[Nanos] = 3 * SECOND
-"""A peer is considered alive if it has sent data within this period."""
+"""A peer server is considered alive if it has sent data within the last three seconds."""
 
 
 class Decide(Protocol):
@@ -79,10 +79,10 @@ class Endpoints(NamedTuple):
 
 @final
 class Routes:
-    """The route listener and the routes of a server.
+    """A server's route listener and its routes to the other servers in the cluster.
 
-    The constructor binds the socket, so that the port is known before it is advertised. ``open`` starts accepting
-    connections after the broker has been created.
+    The constructor binds the listening socket, so that the server knows the actual port before advertising it. ``open``
+    starts accepting connections after the broker has been created.
     """
 
     def __init__(self, config: ClusterConfig, hello: Hello, sockets: Sockets) -> None:
@@ -145,15 +145,15 @@ class Routes:
         self._refresh()
 
     def check(self, config: ClusterConfig) -> None:
-        """Raise ``StartError`` if ``config`` has invalid TLS settings. Call this method before ``reload``."""
+        """Raise ``StartError`` if ``config`` has invalid TLS settings. Call ``check`` before ``reload``."""
         _server_tls(config)
 
     def reload(self, config: ClusterConfig, urls: tuple[str, ...], ws_urls: tuple[str, ...]) -> None:
-        """Apply a cluster configuration that has passed ``check``.
+        """Apply a new cluster configuration, which ``check`` must already have validated.
 
-        ``urls`` and ``ws_urls`` are this server's current client URLs. Routes that are no longer configured are treated
-        as discovered routes. An inbound route is closed if its user name or password is no longer valid. All other
-        routes stay open.
+        ``urls`` and ``ws_urls`` are this server's current TCP and WebSocket client URLs. A route that was removed from
+        the configuration is treated like a route that was discovered through gossip. A reload closes an inbound route
+        if the route's user name or password is no longer valid. A reload keeps every route with valid credentials open.
         """
         before, self._config = self._config, config
         self._tls = _server_tls(config)
@@ -178,7 +178,7 @@ class Routes:
         return replace(limits, write_deadline=self._config.write_deadline or limits.write_deadline)
 
     def _send_hello_update(self, hello: Hello) -> None:
-        """Send ``hello`` to all peers if it differs from the previous ``Hello``."""
+        """Send this server's details (``hello``) to all peers if the details have changed since they were last sent."""
         hello = _secured(hello, self._config)
         if hello != self._hello:
             self._hello = hello
@@ -221,9 +221,10 @@ class Routes:
     # -- called by the event loop ----------------------------------------------------------------------------------
 
     def send_to_peers(self, effects: Sequence[NodeEffect]) -> Sequence[Effect]:
-        """Send each peer its messages in a single write, and return the local effects.
+        """Send the effects that are addressed to peers, and return the effects that this server must execute itself.
 
-        Messages for a peer that has no route are dropped.
+        All messages for one peer are sent in a single socket write. A message is dropped if this server has no route to
+        the recipient.
         """
         here, batch = frames.split(effects)
         for peer, outgoing in batch.items():
@@ -263,11 +264,11 @@ class Routes:
         return self._node.max_payload
 
     def turn(self, event: Event) -> None:
-        """Pass an event to the node."""
+        """Pass an event to this server's event loop for processing."""
         self._node.turn(event)
 
     def label(self, _conn: ConnId) -> str:
-        """Return an empty string, because the broker does not track route connections."""
+        """Return an empty log prefix, because the broker has no record of route connections."""
         return ""
 
     def enter(self, _conversation: SocketConnection) -> ConnId:
@@ -300,7 +301,7 @@ class Routes:
         return any(route.theirs is not None and route.theirs.server_id == server_id for route in self._links.values())
 
     def reached(self) -> None:
-        """Handle the discovery of which server is listening at a dialed address."""
+        """Update the cluster state after a route handshake has identified the server at a route address."""
         self._refresh()
 
     def on_messages(self, _route: RouteConnection, messages: list[PeerMessage]) -> None:
@@ -308,12 +309,12 @@ class Routes:
         self._node.hear(PeersReceived(messages))
 
     def on_hello_update(self, route: RouteConnection) -> None:
-        """Handle an updated ``Hello`` from a peer."""
+        """Handle a ``Hello`` message in which a connected peer updates its details."""
         self._learn(route)
         self._refresh()
 
     def check_peer(self, route: AcceptedRoute) -> None:
-        """Accept or reject an inbound route after the peer has sent its ``Hello``."""
+        """Accept or reject an inbound route after the peer has sent its ``Hello`` handshake message."""
         theirs = route.theirs
         assert theirs is not None, "the peer must have sent its Hello"
         route.credentials = theirs.user, theirs.password
@@ -324,7 +325,10 @@ class Routes:
             self._check_password(route, partial(self._decide, route, theirs))
 
     def _check_password(self, route: AcceptedRoute, decide: Decide) -> None:
-        """Check a peer's credentials and pass the result to ``decide``. A bcrypt check completes asynchronously."""
+        """Check a peer's credentials and pass the result to the callback ``decide``.
+
+        If the configured password is a bcrypt hash, ``decide`` is called asynchronously.
+        """
         config, (user, password) = self._config, route.credentials
         if not config.user and not config.password:
             decide(matches=True)
@@ -338,7 +342,8 @@ class Routes:
             )
 
     def _decide(self, route: AcceptedRoute, theirs: Hello, *, matches: bool) -> None:
-        # The route closed during the password check and would never be removed if it were registered now.
+        # Do not register a route that closed during the password check, because no later event would unregister the
+        # route.
         if route.is_over:
             return
         if self._closed or not matches:
@@ -351,7 +356,7 @@ class Routes:
             self._adopt(route, theirs)
 
     def join(self, route: DialedRoute) -> bool:
-        """Register an outbound route that the peer accepted. Return False if the route is not needed."""
+        """Register an outbound route that the peer accepted. Return False if the route is a duplicate."""
         theirs = route.theirs
         if self._closed or theirs is None or not self._is_needed(route, theirs):
             return False
@@ -361,9 +366,10 @@ class Routes:
     def urgency(self, host: str, text: str) -> Level:
         """Return the log level for a failed route handshake with the server at ``host``.
 
-        The peer retries every second, so the same failure is logged as an error only once per minute.
+        A rejected peer retries every second, so a repeated handshake failure is logged as an error only once per
+        minute.
         """
-        now, error_text = self.now(), hash((host, text))  # Store a hash, because untrusted text may be long.
+        now, error_text = self.now(), hash((host, text))  # Store a hash, because the peer's text may be long.
         self._logged_errors = {key: at for key, at in self._logged_errors.items() if now - at < _REPEATED}
         if error_text in self._logged_errors:
             return Level.DEBUG
@@ -380,13 +386,14 @@ class Routes:
         if known.theirs.server_id != theirs.server_id:
             return False
         if known.solicited == route.solicited:
-            return True  # A server dials again only after it has lost the old route.
+            return True  # A server opens a second route to a peer only if its first route is dead.
         return route.solicited == (self._hello.server_id > theirs.server_id)
 
     def _server_with_same_name(self, theirs: Hello) -> Hello | None:
-        """Return the connected peer that has the same name as ``theirs`` but is a different server, if any.
+        """Return the connected peer that uses the same server name as the new peer ``theirs``, if any.
 
-        A peer with the same name and route address is treated as the same server after a restart.
+        If the two peers also have the same route address, the new peer is assumed to be the old peer after a restart,
+        and no name conflict is reported.
         """
         known = self._links.get(theirs.name)
         other = known.theirs if known is not None else None
@@ -408,7 +415,7 @@ class Routes:
         self._refresh()
 
     def _learn(self, route: RouteConnection) -> None:
-        """Dial the servers that a peer advertises and that this server is not already dialing."""
+        """Open routes to the servers that a peer advertises, unless this server is already connecting to them."""
         theirs = route.theirs
         assert theirs is not None, "an active route must have a known peer"
         for address in (theirs.route, *theirs.routes):
@@ -424,7 +431,7 @@ class Routes:
             remote.start()
 
     def _refresh(self) -> None:
-        """Bootstrap the JetStream cluster if it is ready, and send any changes in this server's state to all peers."""
+        """Bootstrap the JetStream cluster if it is ready, and notify all peers if this server's details changed."""
         if self._closed:
             return
         theirs = [route.theirs for route in self._links.values() if route.theirs is not None]
@@ -465,9 +472,10 @@ class Routes:
     def _elsewhere(
         self, ours: tuple[str, ...], theirs: list[tuple[str, ...]], before: tuple[str, ...]
     ) -> tuple[str, ...]:
-        """Return the URLs to advertise to clients (PRO-INF-007).
+        """Return the server URLs to advertise to clients (PRO-INF-007).
 
-        The result is empty if ``no_advertise`` is set or if no other server has ever advertised a URL.
+        No URLs are advertised if ``no_advertise`` is set or if no other server in the cluster has ever advertised a
+        URL.
         """
         others = [url for urls in theirs for url in urls]
         is_known = bool(others or before) and not self._config.no_advertise

@@ -1,6 +1,7 @@
 """Formats the server log as one JSON object per line, for log collectors (``--log_json``).
 
-The messages are the same as in the plain log, but the connection prefix is split into separate fields:
+The JSON log contains the same messages as the plain log. The prefix that identifies a connection in the plain log is
+split into these JSON fields:
 
 - ``address``: the peer's host and port
 - ``kind``: ``cid`` for clients, ``wid`` for WebSocket clients, ``lid`` for leaf nodes

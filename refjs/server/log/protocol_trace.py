@@ -29,7 +29,7 @@ _SECRETS: Final = frozenset(("pass", "auth_token", "sig", "proxy_sig", "jwt"))
 _REDACTED: Final = b"[REDACTED]"
 _STRING: Final = rb'"(?:[^"\\]|\\.)*"'
 _FIELD: Final = re.compile(rb"(%b)(?:(\s*:\s*)(%b))?" % (_STRING, _STRING))
-"""Matches a JSON string. If the string names a field with a string value, the colon and the value match too."""
+"""A regular expression that matches a JSON string, or a whole ``"name": "value"`` pair of strings."""
 
 
 @final
@@ -62,7 +62,7 @@ class Tracer:
             line = data[position:end]
             position = end + len(_CRLF)
             verb = line.split(b" ", 1)[0]
-            if verb == b"INFO":  # nats-server does not trace INFO either.
+            if verb == b"INFO":  # Like nats-server, omit INFO from the protocol trace.
                 continue
             if verb == b"CONNECT":
                 line = _connect_line(line.removeprefix(b"CONNECT "))
@@ -146,8 +146,9 @@ def _line_of_leaf(operation: LeafOperation) -> bytes:
 def _connect_line(options: bytes) -> bytes:
     """Return a CONNECT line with its secrets redacted.
 
-    Field names are compared as the server reads them: unescaped and in any case.  If the options are malformed, the
-    secrets cannot be located, so all options are redacted.
+    Secret fields are recognized regardless of letter case and JSON escapes, because the server's CONNECT parser accepts
+    those spellings too. If the CONNECT options are malformed, the secrets cannot be located, so all options are
+    redacted.
     """
     try:
         json.loads(_text(options), object_pairs_hook=_check_secrets)

@@ -1,6 +1,7 @@
 """Computes JetStream's default memory and storage limits from the machine's resources (CFG-CLI-006).
 
-The limits are computed once at startup, because JetStream's own data later reduces the free space.
+JetStream's default limits are computed only once, at startup. Recomputing the storage limit later would lower it,
+because JetStream's own files reduce the free disk space.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ class Capacity:
         return self.storage if js.max_storage < 0 else js.max_storage
 
     def bounds(self, js: JetStreamConfig) -> JetStreamBounds:
-        """Return the JetStream limits in the form that the core expects."""
+        """Return JetStream's memory and storage limits as a ``JetStreamBounds`` object for the broker."""
         return JetStreamBounds(
             max_memory=js.max_memory,
             max_storage=js.max_storage,
@@ -50,7 +51,10 @@ class Capacity:
 
 
 def capacity_of(directory: Path) -> Capacity:
-    """Return the default limits for this machine. ``directory`` selects the disk and need not exist yet."""
+    """Return JetStream's default limits for this machine.
+
+    The storage limit is based on the file system that contains ``directory``, which need not exist yet.
+    """
     there = directory
     while not there.exists():
         there = there.parent

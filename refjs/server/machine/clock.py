@@ -14,11 +14,11 @@ SLEW_PERCENT: Final = 90
 
 @final
 class Clock:
-    """Follows the system clock, but slows down instead of jumping if the system clock is set back.
+    """A clock that follows the system clock, but slows down instead of jumping if the system clock is set back.
 
-    The clock runs slowly until the system clock has caught up. Stopping the clock instead would also stop the timers
-    for heartbeats and elections. A test can advance the clock or replace its time sources, ``time.time_ns()`` and
-    ``time.monotonic_ns()``.
+    After the system clock is set back, the server's clock runs slowly until the two clocks agree again. The server's
+    clock must never stop, because the timers for heartbeats and elections depend on it. A test can advance the clock or
+    replace its time sources, ``time.time_ns()`` and ``time.monotonic_ns()``.
     """
 
     def __init__(
@@ -28,7 +28,7 @@ class Clock:
         self._steady = steady
         self._last: Nanos = 0
         self._ahead: Nanos = 0
-        self._slewed_at: Nanos = 0  # The monotonic time of the last slewed reading, or 0 if the clock is not slewing.
+        self._slewed_at: Nanos = 0  # The monotonic time when the slowed clock was last read, or 0 at normal speed.
 
     def now(self) -> Nanos:
         """Return the current time, which is never less than a previously returned time."""
@@ -39,7 +39,7 @@ class Clock:
         return now
 
     def _slew(self, system: Nanos) -> Nanos:
-        """Return the slowed-down time, or the system time ``system`` once the system clock has caught up."""
+        """Return the time of the slowed-down clock, or the system time if the system clock has caught up."""
         steady = self._steady()
         passed = steady - self._slewed_at if self._slewed_at else 0
         shown = self._last + passed * SLEW_PERCENT // 100

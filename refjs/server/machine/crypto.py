@@ -6,12 +6,16 @@ import os
 from importlib.util import find_spec
 from typing import Final, final
 
-# PyNaCl is imported lazily, so check for it at startup instead of failing at the first login.
+# PyNaCl is imported on first use. Check now that PyNaCl is installed, so that a missing package fails at startup
+# instead of at a client's login.
 if find_spec("nacl") is None:
     raise ModuleNotFoundError("No module named 'nacl'", name="nacl")
 
 _PASSWORD_MAX: Final = 72
-"""The number of password bytes that bcrypt uses. nats-server accepts longer passwords and ignores the excess."""
+"""The number of password bytes that bcrypt uses.
+
+Like nats-server, refjs accepts a longer password and checks only its first 72 bytes.
+"""
 
 
 @final

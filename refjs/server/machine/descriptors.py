@@ -12,9 +12,10 @@ from refjs.types.log_line import Level
 _NO_ROOM: Final = "Temporary Client Accept Error(accept tcp: too many open files), connection closed"
 _UNLIMITED: Final = 1 << 30
 _KEPT_BACK: Final = 192
-"""The number of file descriptors reserved for store files, the event loop, the interpreter and closing sockets.
+"""The number of file descriptors that client connections may not use.
 
-The store caches up to 256 open files, but closes them if the process runs out of descriptors.
+The reserved descriptors are for store files, the event loop, the Python interpreter and sockets that are closing. The
+store caches up to 256 open files, but closes them if the process runs out of descriptors.
 """
 
 

@@ -1,8 +1,8 @@
 """JetStream encryption at rest, which implements ``Cipher`` with AES-GCM and ChaCha20-Poly1305.
 
-A master key is derived from the configured key with scrypt. HKDF derives a key for each stream from the master key,
-plus a key name that identifies the files encrypted with that master key. Nonces are random. Each encrypted chunk is
-authenticated together with its position in its file.
+A master key is derived from the configured encryption key with scrypt. Each stream's key is derived from the master key
+with HKDF. HKDF also derives a short name for the master key, which identifies the files that were encrypted with that
+key. Nonces are random. The authentication tag of each encrypted chunk also covers the chunk's position in the file.
 """
 
 from __future__ import annotations
@@ -35,12 +35,12 @@ class Aead:
         self._aead = AESGCM(key) if kind == AES else ChaCha20Poly1305(key)
 
     def seal(self, data: bytes, context: bytes) -> bytes:
-        """Encrypt ``data`` and bind it to ``context``, which identifies where the data is stored."""
+        """Encrypt ``data``, using its storage location ``context`` as authenticated associated data."""
         nonce = os.urandom(_NONCE_SIZE)
         return nonce + self._aead.encrypt(nonce, data, context)
 
     def open(self, sealed: bytes, context: bytes) -> bytes:
-        """Decrypt ``sealed``. Raise ``WrongKey`` if the key or the context does not match."""
+        """Decrypt ``sealed``. Raise ``WrongKey`` if the data was encrypted with another key or ``context``."""
         try:
             return self._aead.decrypt(sealed[:_NONCE_SIZE], sealed[_NONCE_SIZE:], context)
         except (InvalidTag, ValueError) as error:
@@ -49,7 +49,10 @@ class Aead:
 
 @final
 class ConfiguredKeys:
-    """The keyring for the configured ``key`` and ``prev_key``. ``kind`` is the cipher for new data (CFG-JS-005)."""
+    """The encryption keys from the ``key`` and ``prev_key`` settings (CFG-JS-005).
+
+    ``kind`` selects the cipher that encrypts newly written data.
+    """
 
     def __init__(self, kind: str, key: str, prev_key: str = "") -> None:
         self._masters: dict[str, tuple[str, bytes]] = {}

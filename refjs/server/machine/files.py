@@ -1,8 +1,8 @@
 """The ``Disk`` implementation for real files, including the lock that limits a store directory to one process.
 
 Appended data is visible immediately and durable after an fsync. An fsync can run in another thread while appends
-continue, because it uses its own file descriptors. ``replace`` is durable when it returns, unless it had to create a
-directory.
+continue, because the fsync uses separate file descriptors. A file written by ``replace`` is durable when the call
+returns, unless ``replace`` had to create the file's directory.
 
 On Windows, the store directory is not locked, directories are not fsynced, and fsyncs run in the calling thread.
 """
@@ -32,14 +32,20 @@ from refjs.storage.disk import DiskError, NotAllowed
 
 _OPEN_FILES_MAX: Final = 128
 _PATHS_MAX: Final = 1024
-"""The size of the cache that maps file names to paths. The same files are fsynced repeatedly."""
+"""The size of the cache that maps file names to paths.
+
+Caching paths saves time, because the server fsyncs the same files repeatedly.
+"""
 _OPEN_SYNCS_MAX: Final = 32
 """The maximum number of files that one batch of fsyncs keeps open at the same time."""
 _TOO_MANY_OPEN: Final = (errno.EMFILE, errno.ENFILE)
 _LOCK: Final = ".lock"
 _OURS: Final = (_LOCK, UNSYNCED)
 _LOCKED: Final = (errno.EWOULDBLOCK, errno.EACCES)
-"""The ``flock`` errors for a lock held by another process. Over NFS, ``fcntl`` locks can return either error."""
+"""The error codes that ``flock`` returns if another process holds the lock.
+
+NFS emulates ``flock`` with ``fcntl`` locks, which can fail with either EWOULDBLOCK or EACCES.
+"""
 _NO_LOCKS: Final = (errno.ENOLCK, errno.ENOSYS, errno.ENOTSUP, errno.EINVAL)
 """The ``flock`` errors for a file system that does not support locks."""
 _NO_HARD_LINKS: Final = (
@@ -100,16 +106,16 @@ class FileDisk:
         _remove_empty_directories(root / "streams")
 
     def append(self, name: str, data: bytes) -> None:
-        """Append ``data`` to the file ``name``. A partial write is rolled back."""
+        """Append ``data`` to the file ``name``. If only part of the data is written, the append is rolled back."""
         descriptor = self._appending.get(name)
-        if descriptor is not None and not self._sync_always:  # This is the fast path for most messages.
+        if descriptor is not None and not self._sync_always:  # Most messages are appended by this fast path.
             if name not in self._unsynced:
                 self._appending[name] = self._appending.pop(name)  # Mark the file as most recently used.
                 self._unsynced.add(name)
             try:
                 written = os.write(descriptor, data)
             except OSError:
-                written = 0  # The slow path below retries the write and reports the error.
+                written = 0  # The code below retries the failed write and reports any error.
             if written == len(data):
                 return
             if written:
@@ -175,8 +181,8 @@ class FileDisk:
     def replace(self, name: str, data: bytes) -> None:
         """Atomically replace the contents of the file ``name`` with ``data``.
 
-        The new contents are durable on return. If the file's directory had to be created, the contents are durable
-        after the next fsync.
+        The new contents are normally durable when ``replace`` returns. If ``replace`` had to create the file's
+        directory, the new contents are not durable until the next fsync.
         """
         path = self._path(name)
         self._forget(name)
@@ -208,7 +214,7 @@ class FileDisk:
                 copy_file(path, target)
             self._unsynced_directories.add(target.parent)
         if name in self._unsynced or name in self._syncing:
-            self._unsynced.add(other)  # After ``name`` is replaced, only ``other`` refers to the unsynced data.
+            self._unsynced.add(other)  # The link must be fsynced too, because ``name`` may be replaced first.
 
     def remove(self, name: str) -> None:
         """Delete the file ``name`` if it exists."""
@@ -217,7 +223,7 @@ class FileDisk:
         with reported("remove", path):
             with ExitStack() as after:
                 if POSIX:
-                    with suppress(OSError):  # ``unlink`` reports any error that matters.
+                    with suppress(OSError):  # If the file is inaccessible, the ``unlink`` call below reports the error.
                         after.callback(self._closer.submit, os.close, open_file(path, os.O_RDONLY))
                 path.unlink(missing_ok=True)
             self._unsynced_directories.add(path.parent)
@@ -247,7 +253,7 @@ class FileDisk:
     def begin_sync(self) -> PendingSync:
         """Start an fsync of all data written so far.
 
-        The data is durable once the returned ``PendingSync`` and all earlier ones have finished.
+        The written data is durable once the returned ``PendingSync`` and every earlier ``PendingSync`` have finished.
         """
         descriptors: list[tuple[int, Path]] = []
         later: list[Path] = []
@@ -255,7 +261,7 @@ class FileDisk:
             path = self._path(name)
             with reported("sync", path):
                 opened = self._reopened(name, path) if len(descriptors) < _OPEN_SYNCS_MAX else None
-            if opened is None:  # Open the file later, because a store can have more files than the descriptor limit.
+            if opened is None:  # Let the fsync thread open the file, to stay within the file descriptor limit.
                 later.append(path)
             else:
                 descriptors.append((opened, path))
@@ -273,14 +279,14 @@ class FileDisk:
         return pending
 
     def _reopened(self, name: str, path: Path) -> int | None:
-        """Open the file ``name`` again for an fsync. Return None if the process is out of file descriptors.
+        """Open a new descriptor for fsyncing the file ``name``. Return None if no file descriptors are left.
 
-        The kernel reports a writeback error only once per open file. A duplicated descriptor shares the open file, so
-        it would miss an error that another thread has already received.
+        The kernel reports a writeback error only once for each ``open`` of a file. A descriptor created with ``dup``
+        would miss a writeback error that another thread had already received on the original descriptor.
         """
         try:
             return self._open(path, os.O_WRONLY)
-        except FileNotFoundError:  # The file was deleted externally but is still open.
+        except FileNotFoundError:  # Another process deleted the file while the store had it open.
             return os.dup(self._appender(name, path))
         except OSError as error:
             if error.errno in _TOO_MANY_OPEN:
@@ -290,7 +296,7 @@ class FileDisk:
     def sync_now(self) -> None:
         """Make all written data durable before returning, including data that another thread is about to fsync."""
         for pending in {*self._syncing.values(), *self._syncing_directories.values()}:
-            pending.wait()  # The other thread's fsync may be the only one that receives a write error.
+            pending.wait()  # The kernel may report a write error only to the background fsync.
         self._unsynced.update(_unfinished(self._syncing))
         self._unsynced_directories.update(_unfinished(self._syncing_directories))
         self.begin_sync().finish()
@@ -332,10 +338,10 @@ class FileDisk:
         return descriptor
 
     def _reader(self, name: str, path: Path) -> int:
-        """Return a descriptor for reading from ``name``.
+        """Return a descriptor for reading from the file ``name``.
 
-        The file is also opened for writing, so that a permission problem is found at startup instead of during a
-        publish.
+        Store files are opened for both reading and writing, so that a missing write permission is found at startup
+        instead of during a publish.
         """
         descriptor = self._reading.pop(name, None)
         if descriptor is None:
@@ -413,7 +419,7 @@ def _remove_empty_directories(root: Path) -> None:
     """Remove the empty directories that deleted streams left under ``root``."""
     for directory, _, files in os.walk(root, topdown=False):
         if not files:
-            with suppress(OSError):  # The directory may contain subdirectories.
+            with suppress(OSError):  # Removing a directory fails if it still has subdirectories.
                 Path(directory).rmdir()
 
 

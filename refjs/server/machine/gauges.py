@@ -32,8 +32,8 @@ def build() -> str:
 class Gauges:
     """The implementation of the core's ``Process`` interface for the current process.
 
-    ``pending`` returns the size of a connection's write buffer. ``stalled`` returns how often publishers were
-    throttled.
+    The callback ``pending`` returns the size of a connection's write buffer. The callback ``stalled`` returns how many
+    times the server has throttled a publisher.
     """
 
     def __init__(self, facts: ServerFacts, pending: Callable[[ConnId], int], stalled: Callable[[], int]) -> None:
@@ -49,7 +49,7 @@ class Gauges:
         self._cpu = 0
 
     def configure(self, facts: ServerFacts) -> None:
-        """Replace the reported configuration, for example after a reload."""
+        """Replace the configuration that the monitoring endpoints report, for example after a reload."""
         self._facts = facts
 
     def count(self, path: str) -> None:

@@ -1,7 +1,7 @@
 """Lists the IP addresses of this machine by calling ``getifaddrs`` in the C library.
 
-Python's standard library can only resolve the host name, which often maps to 127.0.0.1. Advertising that address would
-send remote clients to their own machine.
+Python's standard library cannot list interface addresses, and resolving the machine's host name often yields only
+127.0.0.1. If the server advertised 127.0.0.1, remote clients would try to connect to their own machines.
 """
 
 from __future__ import annotations
@@ -12,7 +12,10 @@ import sys
 from typing import Final, final
 
 _FAMILY: Final = slice(0, 2) if sys.platform == "linux" else slice(1, 2)
-"""The position of the address family in a ``sockaddr``. Except on Linux, a length byte comes first."""
+"""The bytes of a ``sockaddr`` structure that hold the address family.
+
+On systems other than Linux, a ``sockaddr`` starts with a length byte.
+"""
 _ADDRESS_OFFSETS: Final = {int(socket.AF_INET): slice(4, 8), int(socket.AF_INET6): slice(8, 24)}
 
 
@@ -49,7 +52,7 @@ def own_addresses() -> list[str]:
 
 
 def _read(pointer: int) -> list[str]:
-    """Return a list with the IP address at ``pointer``, or an empty list for other address families."""
+    """Return the IP address in the ``sockaddr`` at ``pointer`` as a list, which is empty for a non-IP address."""
     family = int.from_bytes(ctypes.string_at(pointer, 2)[_FAMILY], sys.byteorder)
     bits = _ADDRESS_OFFSETS.get(family)
     return [] if bits is None else [socket.inet_ntop(family, ctypes.string_at(pointer, bits.stop)[bits])]

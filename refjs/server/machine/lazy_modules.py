@@ -1,9 +1,10 @@
 """Lazy loading for modules that most servers do not need, such as TLS and WebSocket support.
 
-A deferred module is imported with a normal import statement. The statement must import the module itself (``from
-refjs.server.layers import certificates``), because importing a name from the module loads it immediately. Only refjs
-modules are deferred, because some third-party libraries break when they are loaded lazily. Those libraries are loaded
-together with the refjs module that uses them.
+Code imports a lazily loaded module with a normal import statement. Import a lazily loaded module as a whole (``from
+refjs.server.layers import certificates``), because importing a name from the module loads the module immediately.
+
+Only refjs's own modules are loaded lazily, because some third-party libraries break under lazy loading. A third-party
+library is loaded together with the refjs module that uses the library.
 """
 
 from __future__ import annotations
@@ -64,9 +65,9 @@ def _put(name: str, spec: ModuleSpec) -> None:
 
 @contextmanager
 def without_openssl() -> Iterator[None]:
-    """Import an event loop without loading OpenSSL, which saves 4 MiB of memory and 10 ms.
+    """Let the caller import an event loop library without loading OpenSSL, which saves 4 MiB of memory and 10 ms.
 
-    Event loops import ``ssl`` eagerly, but use it only for their own TLS support.
+    asyncio and uvloop always import ``ssl``, but need that module only for their built-in TLS support.
     """
     if "ssl" in sys.modules:
         yield

@@ -1,9 +1,10 @@
 """Returns memory to the operating system after many clients have disconnected.
 
-Python releases memory in arenas of 1 MiB, and only when an arena is completely empty. Python also keeps some freed
-objects on free lists for reuse. After a thousand clients disconnect, the free lists are scattered across the arenas and
-keep them allocated. The C allocator likewise retains free memory below the highest block in use. Both allocators
-release memory on request, which takes about 10 ms after a mass disconnect.
+Python releases memory in arenas of 1 MiB, and only when an arena is completely empty. Python keeps some freed objects
+on free lists for reuse. After a thousand clients disconnect, many of Python's memory arenas cannot be released because
+each still holds a few free-list objects. The C allocator does not release free heap memory that lies below the highest
+block in use. Asking Python and the C allocator to release their free memory takes about 10 ms after many clients have
+disconnected.
 """
 
 from __future__ import annotations
@@ -18,7 +19,10 @@ from typing import Final, final
 from refjs.server.machine.gauges import resident
 
 _TRIM: Final = getattr(ctypes.CDLL(None), "malloc_trim", None)
-"""glibc's ``malloc_trim``. Other C libraries release memory either automatically or never."""
+"""glibc's ``malloc_trim`` function, which returns free heap memory to the operating system.
+
+C libraries other than glibc have no ``malloc_trim``, and release free memory either automatically or not at all.
+"""
 
 _OPTION: Final = getattr(ctypes.CDLL(None), "mallopt", None) if _TRIM is not None else None
 _KEPT: Final = {-1: 32 << 20, -2: 1 << 20, -3: 4 << 20}
@@ -29,22 +33,27 @@ heap grows) and M_MMAP_THRESHOLD (the smallest block that gets its own mapping).
 """
 
 _QUIET_SECONDS: Final = 0.2
-"""Memory is trimmed after this long without a disconnect, or ``_TIMEOUT_SECONDS`` after the first disconnect."""
+"""Free memory is released once no client has disconnected for this many seconds.
+
+If clients keep disconnecting, free memory is released ``_TIMEOUT_SECONDS`` after the first disconnect.
+"""
 
 _TIMEOUT_SECONDS: Final = 10.0
 _SHARE: Final = 100
-"""Trimming uses at most 1/``_SHARE`` of the running time.
+"""The server spends at most 1/``_SHARE`` of its running time on releasing free memory.
 
-While trimming frees little memory, the fraction shrinks towards 1/``_SHARE_MAX``.
+If attempts to release memory free very little, the server makes them less often, down to 1/``_SHARE_MAX`` of its
+running time.
 """
 
 _SHARE_MAX: Final = 10_000
 
 
 def keep_between_turns() -> None:
-    """Configure glibc to keep freed memory for the next event.
+    """Configure glibc to keep freed memory for reuse instead of returning it to the OS after each event.
 
-    The next event usually needs as much memory again, and faulting in new pages costs about 10% of its run time.
+    Consecutive events usually need a similar amount of memory. If freed memory went back to the OS after each event,
+    page faults would take about 10% of the time spent on the next event.
     """
     if _OPTION is not None:
         for option, size in _KEPT.items():
@@ -53,8 +62,9 @@ def keep_between_turns() -> None:
 
 def give_back() -> None:
     """Return this process's free memory to the operating system."""
-    gc.collect(0)  # Collect young objects first, because unfreezing moves them to the oldest generation.
-    # A full collection clears Python's free lists. Freezing first saves the collector from scanning every object.
+    gc.collect(0)  # Collect young objects now, because ``gc.unfreeze`` moves them to the oldest generation.
+    # A full garbage collection clears Python's free lists. Calling ``gc.freeze`` first makes the collection fast,
+    # because frozen objects are not scanned.
     gc.freeze()
     gc.collect()
     gc.unfreeze()
@@ -80,10 +90,10 @@ class MemoryTrimmer:
         self._share = _SHARE
         self._waiting = False
         self._first = self._last = self._next = 0.0
-        """The event loop times of the first disconnect, the last disconnect and the earliest next trim."""
+        """The times of the first and last recent disconnects, and the earliest time to release memory again."""
 
     def left(self) -> None:
-        """Record a client disconnect and schedule a trim."""
+        """Record a client disconnect, and schedule the release of free memory to the OS."""
         self._last = self._loop.time()
         if not self._waiting:
             self._first = self._last

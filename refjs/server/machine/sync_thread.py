@@ -1,8 +1,8 @@
 """The thread that runs fsyncs, so that the event loop never blocks on the disk.
 
-The thread is dedicated to fsyncs, because DNS lookups can occupy asyncio's thread pool for seconds. Results are
-delivered by callback instead of by future to minimize latency, because every publish to a replicated stream waits for
-fsyncs on two servers.
+Fsyncs have their own thread, because DNS lookups can occupy asyncio's shared thread pool for seconds. The result of an
+fsync is delivered by a callback, which has lower latency than an asyncio future. Fsync latency matters because every
+publish to a replicated stream waits for fsyncs on two servers.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ OnSynced: TypeAlias = Callable[[Exception | None], None]
 
 @final
 class SyncThread:
-    """Runs fsyncs one at a time. The thread is started by the first fsync."""
+    """Runs fsyncs one at a time in a background thread, which starts when the first fsync is requested."""
 
     def __init__(self) -> None:
         self._loop = asyncio.get_running_loop()

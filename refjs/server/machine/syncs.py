@@ -1,9 +1,9 @@
 """Fsyncs files and directories, and recovers a store after a failed fsync.
 
-The kernel reports a writeback error only once and then marks the affected pages as clean. A later fsync of the same
-file succeeds, even though the data may exist only in the page cache. The first fsync failure is therefore permanent for
-the process, and the affected files are recorded in the store directory. The next process that opens the store rewrites
-those files before using them.
+The kernel reports a writeback error only once and then marks the affected pages as clean. After an fsync has failed, a
+second fsync of the same file succeeds even though the data may exist only in the page cache. After one failed fsync,
+refjs treats the store as failed until the process exits. The paths of the files whose fsync failed are recorded in the
+store directory. The next process that opens the store rewrites every file whose fsync failed before using the file.
 """
 
 from __future__ import annotations
@@ -21,21 +21,30 @@ from typing import BinaryIO, Final, final
 from refjs.storage.disk import DiskError, NotAllowed, Unreadable
 
 UNSYNCED: Final = ".unsynced"
-"""The file that lists the files whose fsync failed, as NUL-terminated paths relative to the store directory."""
+"""The name of a file in the store directory that lists the files whose fsync failed.
+
+Each entry in the list is a NUL-terminated path relative to the store directory.
+"""
 TEMPORARY: Final = ".tmp"
 FILE_MODE: Final = 0o600
 DIRECTORY_MODE: Final = 0o700
 POSIX: Final = find_spec("fcntl") is not None
-"""False on Windows, which cannot open directories, fsync read-only descriptors, or delete or replace open files."""
+"""Whether the operating system has POSIX file semantics.
+
+Windows cannot open directories, fsync read-only descriptors, or delete or replace open files.
+"""
 _BINARY: Final[int] = getattr(os, "O_BINARY", 0)
 _NO_FULL_SYNC: Final = (errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY, errno.EINVAL)
 """The errors from a macOS file system that does not support ``F_FULLFSYNC``."""
 _CHUNK: Final = 1 << 20
 _LOOKING: Final = ("read", "list")
 _ABOUT_ONE_FILE: Final = (errno.EIO, errno.EISDIR, errno.ENOTDIR, errno.ELOOP, errno.ENXIO, errno.ESTALE, errno.EBADMSG)
-"""The errors that concern a single file, as opposed to running out of file descriptors or memory."""
+"""The error codes that indicate a problem with one file rather than a lack of file descriptors or memory."""
 _NO_SYNC_OF_DIRECTORIES: Final = (errno.EINVAL, errno.EBADF, errno.ENOTSUP)
-"""The errors from network and virtual machine file systems that cannot fsync a directory. refjs ignores them."""
+"""The error codes returned by network and virtual machine file systems that cannot fsync a directory.
+
+refjs does not treat an unsupported directory fsync as a failure.
+"""
 
 
 @contextmanager
@@ -50,7 +59,7 @@ def reported(verb: str, path: Path) -> Iterator[None]:
 
 
 def _kind_of(verb: str, error: OSError) -> type[DiskError]:
-    """Return the exception class for an error, separating single-file problems from disk or process failures."""
+    """Return the ``DiskError`` subclass that says whether an ``OSError`` affects one file or the whole store."""
     if isinstance(error, PermissionError):
         return NotAllowed
     return Unreadable if verb in _LOOKING and error.errno in _ABOUT_ONE_FILE else DiskError
@@ -59,9 +68,9 @@ def _kind_of(verb: str, error: OSError) -> type[DiskError]:
 def sync_descriptor(descriptor: int) -> None:
     """Fsync an open file or directory.
 
-    On macOS, ``F_FULLFSYNC`` is used because ``fsync`` leaves the data in the drive's cache. ``fsync`` is a fallback
-    only if the file system lacks ``F_FULLFSYNC``, because after an I/O error ``fsync`` would report success for lost
-    data.
+    On macOS, ``F_FULLFSYNC`` is used because ``fsync`` leaves the data in the drive's cache. refjs falls back to plain
+    ``fsync`` on macOS only if the file system does not support ``F_FULLFSYNC``. If ``F_FULLFSYNC`` fails with an I/O
+    error, a fallback to ``fsync`` would report success even though data was lost.
     """
     if sys.platform == "darwin":
         import fcntl  # noqa: PLC0415 - not available on Windows
@@ -88,7 +97,8 @@ def _open_for_sync(path: Path) -> int:
 def copy_file(path: Path, target: Path) -> None:
     """Atomically replace ``target`` with an fsynced copy of ``path``.
 
-    Raise ``Unreadable`` if ``path`` cannot be read. The caller must fsync the directory.
+    Raise ``Unreadable`` if ``path`` cannot be read. To make the replacement durable, the caller must fsync the
+    directory that contains ``target``.
     """
     temporary = target.with_name(target.name + TEMPORARY)
     try:
@@ -130,7 +140,11 @@ class StoreSyncs:
             raise DiskError(self.failure)
 
     def sync(self, descriptor: int, path: Path) -> None:
-        """Fsync ``descriptor``. On failure, record ``path`` for recovery and make ``check`` raise from then on."""
+        """Fsync an open file.
+
+        If the fsync fails, record ``path`` for recovery at the next start, and make every later call to ``check`` raise
+        an error.
+        """
         try:
             sync_descriptor(descriptor)
         except OSError as error:
@@ -142,8 +156,9 @@ class StoreSyncs:
     def sync_remains(self) -> None:
         """Fsync all existing files of the store once, because a killed process may have left unsynced data.
 
-        Other fsyncs wait until this method has finished. An unreadable file is skipped, and the error surfaces when the
-        file is read. Raise ``DiskError`` if the process cannot open files at all.
+        No other fsync of the store runs until all existing files have been fsynced. An unreadable file is skipped, and
+        its error is reported when the store later reads the file. Raise ``DiskError`` if the process cannot open files
+        at all.
         """
         with self._lock:
             if self._are_remains_durable:
@@ -173,7 +188,7 @@ class StoreSyncs:
         try:
             descriptor = _open_for_sync(path)
         except FileNotFoundError:
-            return  # The file was deleted in the meantime.
+            return  # The file was deleted after its fsync was requested.
         except OSError as error:
             if isinstance(error, PermissionError) or error.errno in _ABOUT_ONE_FILE:
                 return
@@ -184,9 +199,10 @@ class StoreSyncs:
             os.close(descriptor)
 
     def _note(self, path: Path) -> None:
-        """Record a file whose fsync failed, so that the next process rewrites the file.
+        """Record a file whose fsync failed, so that the next server process rewrites the file.
 
-        The record need not be durable, because a power failure also clears the unwritten data from the page cache.
+        The list of failed fsyncs does not have to survive a power failure. A power failure clears the page cache, so
+        the next process can read only data that really reached the disk.
         """
         with suppress(OSError):
             descriptor = open_file(self.root / UNSYNCED, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
@@ -200,8 +216,8 @@ class StoreSyncs:
 class PendingSync:
     """A batch of files to fsync. The batch has its own file descriptors, so it can run in another thread.
 
-    The paths in ``later`` are opened one at a time by the fsync thread. Files that have been deleted by then are
-    skipped.
+    The files listed in ``later`` have no descriptor yet, and the fsync thread opens them one at a time. A file is
+    skipped if it was deleted before the fsync thread could open it.
     """
 
     def __init__(self, descriptors: list[tuple[int, Path]], later: list[Path], syncs: StoreSyncs) -> None:
@@ -214,8 +230,8 @@ class PendingSync:
     def finish(self) -> None:
         """Fsync and close all files in the batch.
 
-        Raise ``DiskError`` on failure, after which the server must not acknowledge any more writes. The remaining files
-        are still fsynced after a failure, so that each file is either durable or recorded for recovery.
+        Raise ``DiskError`` if an fsync fails, in which case the server must not acknowledge any more writes. One failed
+        fsync does not stop the batch, so every file ends up either durable or recorded for recovery.
         """
         with self._running:
             try:
@@ -240,7 +256,10 @@ class PendingSync:
 
 
 def _renew(root: Path) -> None:
-    """Rewrite the files whose fsync failed, using the data in the page cache or, if it was evicted, on disk."""
+    """Rewrite the files whose fsync failed, so that their contents really reach the disk.
+
+    Each file's contents are read from the page cache, or from the disk if the pages have been evicted.
+    """
     note = root / UNSYNCED
     try:
         names = note.read_bytes().split(b"\0")
@@ -250,7 +269,7 @@ def _renew(root: Path) -> None:
         for name in sorted(set(names[:-1])):
             path = root / os.fsdecode(name)
             paths = [path] if path.is_file() else sorted(path.iterdir()) if path.is_dir() else []
-            for each in paths:  # For a directory, rewrite its files so that the directory entries are recreated.
+            for each in paths:  # If a directory's fsync failed, rewrite its files to recreate the directory entries.
                 if each.is_file() and each != note:
                     _rewrite(each)
         note.unlink()
@@ -259,7 +278,7 @@ def _renew(root: Path) -> None:
 def _rewrite(path: Path) -> None:
     """Replace ``path`` with an fsynced copy of itself.
 
-    An unreadable file is left unchanged, and the error surfaces when the file is read.
+    An unreadable file is left unchanged, and its error is reported when the store later reads the file.
     """
     try:
         copy_file(path, path)

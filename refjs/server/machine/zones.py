@@ -8,7 +8,10 @@ from typing import Final, final
 from refjs.types.units import SECOND, Nanos
 
 _UTC: Final = ("", "UTC")
-"""The zone names that need no database. Slim container images have no database, so ``ZoneInfo("UTC")`` fails."""
+"""The time zone names that refjs resolves without the time zone database.
+
+Minimal container images have no time zone database, so even ``ZoneInfo("UTC")`` fails in them.
+"""
 _LOCAL: Final = "Local"
 """Go's name for the machine's local time zone."""
 

@@ -28,7 +28,10 @@ class Authorization:
     token: str = ""
     timeout: Nanos = DEFAULT_TIMEOUT
     timeout_said: bool = False
-    """Whether the authentication timeout was set explicitly. The default is derived from the TLS timeout."""
+    """Whether the authentication timeout was set explicitly.
+
+    If no authentication timeout is configured, the server derives one from the TLS handshake timeout.
+    """
     users: tuple[UserConfig, ...] = ()
     default_permissions: Permissions | None = None
     callout: CalloutConfig | None = None
@@ -62,7 +65,7 @@ def authorization(value: Value | None, notes: Notes) -> Authorization:
 
 
 def timeout(block: Block, where: str) -> Nanos:
-    """Parse the authentication timeout. A value above one minute is reported as an error."""
+    """Parse the authentication timeout. A timeout longer than one minute is reported as an error."""
     limit, value = block.timeout("timeout", DEFAULT_TIMEOUT, where=where)
     if value is not None and limit > _TIMEOUT_HIGH:
         shown = go_value(value.content)

@@ -1,8 +1,8 @@
 """Typed access to the fields of a configuration map.
 
-Each field is looked up by its name and aliases, and any field that is never looked up is reported as unknown. Parsing
-continues after an error. All errors are reported together, with their locations and nats-server's wording (CFG-GRM-006,
-CFG-GRM-008).
+Each configuration field is looked up by its name and aliases, and any field that is never looked up is reported as
+unknown. Parsing continues after an error. All configuration errors are reported together, with their locations and
+nats-server's wording (CFG-GRM-006, CFG-GRM-008).
 """
 
 from __future__ import annotations
@@ -74,12 +74,15 @@ class Block:
     def __init__(
         self, value: Value, notes: Notes, unknown: str = "unknown field {}", *, types_at: Location | None = None
     ) -> None:
-        """Wrap a map. If ``types_at`` is given, type errors are reported at that location instead of the value's."""
+        """Wrap a map from the configuration file.
+
+        If the location ``types_at`` is given, type errors are reported at ``types_at`` instead of at the invalid value.
+        """
         assert isinstance(value.content, dict), "a block must be a map"
         self.location: Final = value.location
         self.notes: Final = notes
         self.before: Final = len(notes)
-        """The number of errors that were recorded before this block."""
+        """The number of configuration errors that had been recorded when parsing of this block began."""
         self._unknown = unknown
         self.types_at: Final = types_at
         self._fields = {key.lower(): (key, field) for key, field in value.content.items()}
@@ -90,26 +93,32 @@ class Block:
         return len(self.notes) == self.before
 
     def first_location(self) -> Location:
-        """Return the location of the first unread field, or the block's location if all fields have been read."""
+        """Return the location of the first field that has not been parsed yet, or else the location of the block."""
         return min((field.location for _, field in self._fields.values()), default=self.location)
 
     def has(self, *names: str) -> bool:
-        """Return whether the block has an unread field with one of the given names."""
+        """Return whether the block has a field with one of the given names that has not been parsed yet."""
         return any(name in self._fields for name in names)
 
     def location_of(self, *names: str) -> Location:
-        """Return the location of the first of ``names`` that is present, or the block's location by default."""
+        """Return the location of the first field in ``names`` that is present, or else the location of the block."""
         return next((self._fields[name][1].location for name in names if name in self._fields), self.location)
 
     def last_location_of(self, name: str) -> Location:
-        """Return the location of the last element of the array ``name``, or the field's location for other types."""
+        """Return the location of the last element of the array field ``name``.
+
+        If the field is not an array, return the location of the field itself.
+        """
         field = self._fields.get(name)
         if field is not None and isinstance(field[1].content, list) and field[1].content:
             return field[1].content[-1].location
         return self.location_of(name)
 
     def take(self, *names: str) -> Value | None:
-        """Remove and return the field with one of the given names. If several are present, the last one wins."""
+        """Remove and return the field that has one of the given names.
+
+        If the block contains the same setting under several aliases, the last occurrence wins.
+        """
         found = self.taken(*names)
         return found[1] if found else None
 
@@ -132,7 +141,7 @@ class Block:
         self.notes.add(self.types_at or value.location, conversion(value, wanted))
 
     def finish(self) -> None:
-        """Report every unread field as unknown, unless the field is used as a variable."""
+        """Report each field that was never parsed as an unknown field, unless it is referenced as a ``$variable``."""
         for key, value in self._fields.values():
             if not value.used:
                 self.note(value, self._unknown.format(go_quote(key)))
@@ -176,9 +185,10 @@ class Block:
         return default
 
     def duration(self, *names: str, default: Nanos = 0, called: str = "") -> Nanos:
-        """Return the value of a duration field, such as ``"5s"``. ``called`` overrides the field name in errors.
+        """Return the value of a duration field, such as ``"5s"``.
 
-        An integer without a unit is interpreted as seconds and produces a warning (CFG-GRM-007).
+        The argument ``called`` replaces the field's name in error messages. An integer without a unit is interpreted as
+        seconds and produces a warning (CFG-GRM-007).
         """
         found = self.taken(*names)
         if found is None:
@@ -197,7 +207,10 @@ class Block:
         return default
 
     def timeout(self, name: str, default: Nanos, *, where: str) -> tuple[Nanos, Value | None]:
-        """Parse a timeout given in seconds or as a duration string. Return the timeout and the field, if present."""
+        """Parse a timeout that is given in seconds or as a duration string.
+
+        Return the timeout together with the configuration field that set it, if there is such a field.
+        """
         value = self.take(name)
         if value is None:
             return default, None
@@ -221,7 +234,7 @@ class Block:
     def texts(self, *names: str, of: str) -> tuple[str, ...] | None:
         """Return a field that holds a string or a list of strings, or ``None`` if the field is missing.
 
-        ``of`` describes the field in error messages.
+        The argument ``of`` is the description of the field that appears in error messages.
         """
         value = self.take(*names)
         if value is None:
@@ -240,9 +253,9 @@ class Block:
         return tuple(found)
 
     def texts_in(self, value: Value, *, of: str) -> list[str]:
-        """Return the string or strings in ``value``, and record an error for any other type.
+        """Return the string or strings in ``value``, and record an error if the value has any other type.
 
-        ``of`` describes the field in error messages.
+        The argument ``of`` is the description of the field that appears in error messages.
         """
         if isinstance(value.content, str):
             return [value.content]
@@ -283,7 +296,7 @@ def conversion(value: Value, wanted: str) -> str:
 
 
 def go_type(content: Content) -> str:
-    """Return the Go name of a value's type."""
+    """Return the name of the Go type that nats-server would use for a configuration value."""
     match content:
         case bool():
             return "bool"

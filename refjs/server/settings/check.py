@@ -21,7 +21,7 @@ _COMPRESSIONS: Final = frozenset(
 _WEBSOCKET: Final = ("ws", "wss")
 _EXTENDS: Final = "will_extend"
 _RESERVED: Final = ("ACK", "FC", "SNAPSHOT", "EVENT")
-"""The tokens that already have a meaning after ``$JS.`` and therefore cannot be domain names."""
+"""The subject tokens that are reserved after the ``$JS.`` prefix and so cannot be JetStream domain names."""
 
 
 def check(options: ServerOptions) -> None:
@@ -79,9 +79,9 @@ def _wrong_domain(domain: str) -> Iterator[str]:
 
 
 def wants_extension(options: ServerOptions) -> bool:
-    """Return whether a leaf node is configured to extend its hub's JetStream (CLU-DOM-003).
+    """Return whether a leaf node is configured to join its hub's JetStream domain (CLU-DOM-003).
 
-    refjs does not support extending a hub's JetStream.
+    refjs does not support extending a hub's JetStream domain across a leaf node connection.
     """
     remotes = options.leafnodes.remotes if options.leafnodes is not None else ()
     joins_system = any(remote.account == options.security.system_account for remote in remotes)
@@ -155,7 +155,7 @@ def _wrong_leafnodes(config: LeafConfig, security: SecurityConfig, *, operated: 
 
 
 def _wrong_denials(remote: LeafRemote) -> Iterator[str]:
-    """Yield an error for each invalid template function in a remote's deny lists (PRO-ACC-017)."""
+    """Yield an error for each invalid ``{{...}}`` function in a leaf node remote's deny lists (PRO-ACC-017)."""
     listed = " ".join(go_quote(redacted(url)) for url in remote.urls)
     about = f'for remote urls=[{listed}], account="{remote.account or GLOBAL}"'
     for key, subjects in (("deny_imports", remote.deny_imports), ("deny_exports", remote.deny_exports)):

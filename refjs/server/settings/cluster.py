@@ -110,7 +110,10 @@ def compression(block: Block) -> str:
 
 
 def write_timeout(block: Block) -> None:
-    """Validate the ``write_timeout`` policy. refjs always closes a connection that misses its write deadline."""
+    """Validate the ``write_timeout`` setting, which has no effect in refjs.
+
+    refjs always closes a connection that misses its write deadline.
+    """
     location = block.location_of("write_timeout")
     if block.text("write_timeout", default="default") not in _WRITE_TIMEOUTS:
         block.notes.add(location, "write_timeout must be 'default', 'close' or 'retry'")

@@ -16,7 +16,7 @@ from refjs.types.quoting import go_quote
 
 
 def with_account_hashes(account: AccountConfig, location: Location, notes: Notes) -> AccountConfig:
-    """Return ``account`` with the account hash functions in its import and export subjects expanded (PRO-ACC-017)."""
+    """Return ``account`` with the account hash placeholders in its imports and exports expanded (PRO-ACC-017)."""
 
     def fill(subject: str, about: str, exporter: str = "") -> str:
         try:

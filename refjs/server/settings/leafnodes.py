@@ -215,7 +215,11 @@ def _seed(block: Block) -> str:
 
 
 def _migrate(block: Block) -> None:
-    """Validate and ignore ``jetstream_cluster_migrate``, which moves stream leaders off a disconnected leaf node."""
+    """Validate and ignore the ``jetstream_cluster_migrate`` setting.
+
+    In nats-server, ``jetstream_cluster_migrate`` moves stream leadership away from a leaf node that has lost its hub
+    connection.
+    """
     value = block.take("jetstream_cluster_migrate", "js_cluster_migrate")
     if value is not None and not isinstance(value.content, bool | dict):
         kind = go_type(value.content)
@@ -223,9 +227,10 @@ def _migrate(block: Block) -> None:
 
 
 def _needs_proxy(block: Block) -> bool:
-    """Return whether a remote is configured to use a proxy.
+    """Return whether a leaf node remote is configured to use a proxy.
 
-    refjs does not support proxies, so it disables such a remote instead of connecting directly.
+    refjs does not support proxies, so it disables a remote that requires a proxy instead of connecting to the hub
+    directly.
     """
     value = block.take("proxy")
     if value is not None and not isinstance(value.content, dict):

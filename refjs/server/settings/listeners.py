@@ -54,7 +54,7 @@ def address(block: Block, name: str) -> Address | None:
 
 
 def host_and_port(block: Block) -> Address:
-    """Parse the ``host``, ``port`` and ``listen`` fields. ``listen`` takes precedence over the other two."""
+    """Parse the ``host``, ``port`` and ``listen`` fields. ``listen`` overrides ``host`` and ``port``."""
     host, port = block.text("host", "net"), block.integer("port")
     listen = address(block, "listen")
     if listen is None:

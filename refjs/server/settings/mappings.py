@@ -40,7 +40,7 @@ def mappings(value: Value | None, notes: Notes, account: str = GLOBAL) -> tuple[
 
 
 def _hashed(value: Value, account: str) -> Value:
-    """Expand the account hash functions in a mapping destination or a list of destinations."""
+    """Replace the account hash placeholders in the destinations of a subject mapping with the account's hash."""
     match value.content:
         case str():
             return Value(with_hashes(value.content, {OWN: account}), value.location)

@@ -119,7 +119,7 @@ def _resolver(block: Block) -> ResolverConfig:
 
 
 def _stored(block: Block) -> ResolverConfig:
-    """Parse a resolver that stores JWTs in a directory. Unknown keys are ignored."""
+    """Parse the settings of a resolver that stores JWTs in a directory, ignoring any unknown settings."""
     said = {name for name in ("interval", "ttl", "allow_delete", "hard_delete") if block.has(name)}
     kind = block.text("type").upper()
     config = ResolverConfig(

@@ -16,7 +16,10 @@ _SUBJECT_AND_QUEUE: Final = 2
 
 
 def permissions(value: Value, notes: Notes, *, bare: bool = False) -> Permissions:
-    """Parse a ``permissions`` block. With ``bare``, the error for a non-map value has no location."""
+    """Parse a ``permissions`` block.
+
+    If ``bare`` is true and the value is not a map, the error is reported without a file location.
+    """
     if not isinstance(value.content, dict):
         note = notes.add_bare if bare else notes.add
         note(value.location, f"Expected permissions to be a map/struct, got {go_value(value.content)}")

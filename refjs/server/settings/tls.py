@@ -70,10 +70,10 @@ _UNSUPPORTED: Final = ("ocsp_peer", "cert_store", "cert_match", "cert_match_by",
 
 
 def tls(value: Value | None, notes: Notes, *, outgoing: bool = False, of_routes: bool = False) -> TlsConfig | None:
-    """Parse a ``tls`` block and validate the files that it names.
+    """Parse a ``tls`` block and validate the certificate and key files that the block names.
 
-    ``outgoing`` marks a block for outbound connections. ``of_routes`` marks the cluster's block, which applies to both
-    inbound and outbound routes.
+    ``outgoing`` is true if the ``tls`` block configures outbound connections. ``of_routes`` is true for the cluster's
+    ``tls`` block, which applies to both inbound and outbound routes.
     """
     if value is None:
         return None
@@ -247,7 +247,10 @@ def _ciphers(block: Block, *, allow_insecure: bool) -> tuple[str, ...]:
 
 
 def _curves(block: Block) -> tuple[str, ...]:
-    """Parse the curve preferences. If OpenSSL cannot apply the list, report it and use OpenSSL's defaults."""
+    """Parse the ``curve_preferences`` setting.
+
+    If OpenSSL cannot apply the configured curves, report the setting as unsupported and use OpenSSL's default curves.
+    """
     location = block.location_of("curve_preferences")
     curves = _known(block, "curve_preferences", CURVES, "curve preference")
     if contexts.knows_curves(curves):

@@ -54,9 +54,10 @@ _JETSTREAM_TWICE: Final = "Duplicate 'store_dir' configuration"
 
 
 def read_config(path: str, store_dir: str = "") -> ServerOptions:
-    """Return the options from the file ``path``. Raise ``ConfigError`` with every error in the file.
+    """Return the server options from the configuration file ``path``.
 
-    If ``store_dir`` was given on the command line, the file must not set a store directory too.
+    Raise a ``ConfigError`` that lists every error in the configuration file. If ``store_dir`` was given on the command
+    line, the configuration file must not set a store directory too.
     """
     values = parse_file(path, os.environ)
     notes = Notes()

@@ -34,7 +34,10 @@ def refusal(not_served: Iterable[NotServed]) -> str:
 
 
 def note_unsupported(block: Block) -> None:
-    """Record the unsupported top-level settings. By default, the server starts and logs a warning about them."""
+    """Record the top-level settings that refjs does not support.
+
+    By default, an unsupported setting only causes a warning in the log, and the server still starts.
+    """
     for name, error_text in _BLOCKS.items():
         value = block.take(name)
         if value is not None and not isinstance(value.content, dict):

@@ -29,7 +29,10 @@ class Url:
     port: int = 0
     user: str = ""
     password: str | None = None
-    """The password, or ``None`` if the URL has only a user name. A user name alone is treated as a token."""
+    """The password, or ``None`` if the URL has only a user name.
+
+    A user name without a password is treated as an authentication token.
+    """
 
 
 def read_url(text: str) -> Url | None:

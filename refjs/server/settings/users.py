@@ -15,7 +15,10 @@ _TYPES: Final = {kind.value: kind for kind in ConnectionType}
 
 
 def users(value: Value, notes: Notes, *, bare: bool = False) -> tuple[UserConfig, ...]:
-    """Parse an array of users. With ``bare``, the error for a non-array value has no location."""
+    """Parse an array of users.
+
+    If ``bare`` is true and the value is not an array, the error is reported without a file location.
+    """
     if not isinstance(value.content, list):
         note = notes.add_bare if bare else notes.add
         note(value.location, f"Expected users field to be an array, got {go_value(value.content)}")

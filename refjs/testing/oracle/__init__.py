@@ -1,5 +1,6 @@
 """``refjs oracle`` lets a program in any language find out how a correct server would respond (docs/oracle.md).
 
-Each question and each answer is one line of JSON. ``question`` parses the questions, ``asked_server`` runs them on a
-server in virtual time, and ``command`` dispatches them to any number of servers.
+A program sends the oracle a request, called a question, as one line of JSON and gets one line of JSON back. The module
+``question`` parses the oracle's input, and ``asked_server`` executes each request on a server in virtual time. The
+module ``command`` implements ``refjs oracle`` and routes each request to one of several named servers.
 """

@@ -1,4 +1,7 @@
-"""A virtual-time server for the oracle, which reports the data sent to each client and the next timer deadline."""
+"""The simulated server behind ``refjs oracle``, which runs in virtual time.
+
+After each oracle request, the server reports the data that it sent to each client and the time of its next timer.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +23,10 @@ EPOCH: Final[Nanos] = 1_704_067_200 * SECOND
 """The wall-clock time that corresponds to time 0 in the oracle: 2024-01-01T00:00:00Z."""
 
 DEADLINES_MAX: Final = 10_000
-"""The maximum number of timer deadlines per answer. Without a limit, a long wait with heartbeats might never end."""
+"""The maximum number of timer deadlines that the oracle processes for one request.
+
+Without a limit, a request to advance the clock by a long time could fire an enormous number of heartbeat timers.
+"""
 
 _SERVER_ID: Final = f"N{'REFJS' * 11}"
 _OPTIONS: Final = b'{"verbose":false,"pedantic":false,"echo":true,"headers":true,"no_responders":true,"protocol":0}'
@@ -28,7 +34,10 @@ _OPTIONS: Final = b'{"verbose":false,"pedantic":false,"echo":true,"headers":true
 
 @final
 class _Connection:
-    """A named connection. A connection without a parser is raw, and its received bytes are reported unparsed."""
+    """A client connection that oracle requests refer to by name.
+
+    If the connection has no protocol parser, the oracle reports the raw bytes that the server sent on the connection.
+    """
 
     def __init__(self, name: str, client: VirtualClient, parser: ClientParser | None) -> None:
         self.name = name
@@ -40,10 +49,14 @@ class _Connection:
 
 @final
 class AskedServer:
-    """A server that behaves like ``profile``, with its named connections. A ``ping_interval`` of 0 disables pings."""
+    """A simulated server and its client connections. ``profile`` selects the nats-server release to emulate.
+
+    A ``ping_interval`` of 0 disables pings.
+    """
 
     def __init__(self, profile: Profile, ping_interval: Nanos = 0) -> None:
-        # Disable periodic fsyncs, which on an in-memory disk would only add deadlines that have no visible effect.
+        # Disable periodic fsyncs. With an in-memory disk, the fsync timer would show up in the oracle's responses
+        # without having any other effect.
         options = BrokerOptions(
             server_id=_SERVER_ID, profile=profile, ping_interval=ping_interval or FAR, sync_interval=0
         )
@@ -53,7 +66,7 @@ class AskedServer:
         self._sids = 0
 
     def answer(self, question: Question) -> dict[str, Json]:
-        """Execute a question and return the answer. Raise ``QuestionError`` if the question cannot be executed."""
+        """Execute an oracle request and return the response. Raise ``QuestionError`` if the request fails."""
         self._sent = []
         self._do(question)
         self._collect()
@@ -85,7 +98,7 @@ class AskedServer:
             case "restart":
                 self._restart(question.duration("time"))
             case _:
-                assert question.op == "new"  # The caller has already created this server.
+                assert question.op == "new"  # A "new" request only creates the server, which the caller has done.
 
     # -- connections --------------------------------------------------------------------------------------------
 
@@ -150,7 +163,7 @@ class AskedServer:
     # -- time ---------------------------------------------------------------------------------------------------
 
     def _wait(self, time: Nanos | None) -> None:
-        """Advance the clock by ``time``, or to the next deadline if ``time`` is None."""
+        """Advance the clock by ``time``, or to the server's next timer deadline if ``time`` is None."""
         server = self._server
         due = server.broker.next_deadline()
         until = server.now + time if time is not None else due or server.now
@@ -172,7 +185,7 @@ class AskedServer:
     # -- received data ---------------------------------------------------------------------------------------------
 
     def _collect(self) -> None:
-        """Record the data that each connection has received since the previous call."""
+        """Record the data that the server has sent to each connection since ``_collect`` was last called."""
         for connection in list(self._connections.values()):
             while data := connection.client.receive():
                 if connection.parser is None:
@@ -193,7 +206,7 @@ class AskedServer:
                 case PingReceived():
                     connection.client.send(wire.PONG)
                 case _:
-                    pass  # Like a client library, do not report INFO, PONG or +OK.
+                    pass  # The oracle hides INFO, PONG and +OK, as a client library would.
 
     def _note(self, connection: _Connection, what: dict[str, Json]) -> None:
         self._sent.append({"at": self._server.now - EPOCH, "on": connection.name, **what})

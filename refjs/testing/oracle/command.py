@@ -1,4 +1,4 @@
-"""``refjs oracle``, which reads questions from stdin and writes answers to stdout, one JSON object per line."""
+"""``refjs oracle``, which reads requests from stdin and writes responses to stdout, one JSON object per line."""
 
 from __future__ import annotations
 
@@ -39,14 +39,20 @@ examples:
 
 @final
 class Oracle:
-    """Dispatches questions to named servers. By default, a new server behaves like the release ``release``."""
+    """Routes each oracle request to the simulated server that the request names.
+
+    By default, a new simulated server emulates the nats-server version ``release``.
+    """
 
     def __init__(self, release: Profile = DEFAULT) -> None:
         self._release = release
         self._servers: dict[str, AskedServer] = {}
 
     def answer(self, line: bytes) -> dict[str, Json]:
-        """Return the answer to one input line. The answer to an invalid line contains only an ``error`` message."""
+        """Return the oracle's response to one line of input.
+
+        If the input line is invalid, the response contains only an ``error`` field.
+        """
         try:
             return self._answer(read(line))
         except QuestionError as error:
@@ -61,7 +67,7 @@ class Oracle:
         except QuestionError:
             raise
         except Exception as error:
-            del self._servers[name]  # The server's state may be corrupt.
+            del self._servers[name]  # Discard the server, because its state may now be corrupt.
             reason = f"{type(error).__name__}: {error}"
             raise QuestionError(f"This is a bug in refjs, and the server was discarded: {reason}.") from error
 
@@ -91,7 +97,7 @@ def add_parser(subparsers: SubParsers) -> None:
 
 
 def run(args: argparse.Namespace) -> int:
-    """Answer questions until the end of the input."""
+    """Respond to oracle requests until stdin is closed."""
     try:
         oracle = Oracle(profile(args.release))
     except ValueError as error:

@@ -1,7 +1,8 @@
-"""Parses oracle questions. A question is a line of JSON that describes a client action or the passage of time.
+"""Parses the requests that ``refjs oracle`` accepts, which are called questions.
 
-Questions use the same field names as test vectors. Each question is fully validated before it runs, so a rejected
-question has no effect.
+An oracle request is one line of JSON that describes a client action or advances the clock. Oracle requests use the same
+field names as the conformance test vectors. Each oracle request is fully validated before it runs, so a rejected
+request has no effect.
 """
 
 from __future__ import annotations
@@ -17,7 +18,10 @@ from refjs.types.units import Nanos
 Json: TypeAlias = object
 
 SIZE_MAX: Final = 64 << 20
-"""The size limit for an input line and for the data of one question. The limit equals nats-server's largest payload."""
+"""The maximum size of an oracle input line, and of the data that one request may send.
+
+The limit of 64 MiB equals the largest payload that nats-server supports.
+"""
 
 _SHOWN: Final = 40
 _BYTES: Final = ("text", "base64", "json")
@@ -37,13 +41,13 @@ OPS: Final[Mapping[str, tuple[str, ...]]] = {
     "wait": ("time",),
     "restart": ("kill", "time"),
 }
-"""The supported operations and the fields that each operation accepts."""
+"""The operations that the oracle supports, and the JSON fields that each operation accepts."""
 
 _NEEDED: Final[Mapping[str, str]] = {"sub": "subject", "unsub": "sub", "pub": "subject", "request": "subject"}
 
 
 class QuestionError(Exception):
-    """The question is invalid. The error message is a single sentence."""
+    """An oracle request is invalid. The error message explains the problem in one sentence."""
 
 
 def _is_text(value: Json) -> bool:
@@ -78,15 +82,18 @@ _TYPES: Final[Mapping[str, tuple[Callable[[Json], bool], str]]] = {
     "headers": (_are_headers, "an object whose values are strings or lists of strings"),
     "json": (lambda _: True, "anything"),
 }
-"""The validator and the type description for each field. Fields that are not listed must be strings."""
+"""Maps each JSON field of an oracle request to a validation function and a description of its type.
+
+A request field that is missing from this table must be a string.
+"""
 
 
 @final
 class Question:
-    """A validated question, in which each field has the correct type."""
+    """A validated oracle request, in which each field has the correct type."""
 
     def __init__(self, members: Mapping[str, Json]) -> None:
-        """Validate the fields. Raise ``QuestionError`` if a field is invalid for the operation."""
+        """Validate a request's fields. Raise ``QuestionError`` if a field is invalid for the requested operation."""
         self._members = members
         self.op: Final = str(members.get("op", ""))
         if self.op not in OPS:
@@ -105,7 +112,7 @@ class Question:
         """The bytes to send."""
 
     def has(self, name: str) -> bool:
-        """Return whether the question has the field ``name``."""
+        """Return whether the oracle request has the field ``name``."""
         return name in self._members
 
     def text(self, name: str, default: str = "") -> str:
@@ -130,7 +137,7 @@ class Question:
         return {name: values if isinstance(values, list) else [values] for name, values in given.items()}
 
     def options(self) -> bytes | None:
-        """Return the CONNECT options as JSON, or None if the question has no options."""
+        """Return the CONNECT options as JSON, or None if the oracle request specifies no options."""
         return _written(self._members["options"]) if "options" in self._members else None
 
     def _data(self) -> bytes:
@@ -156,7 +163,7 @@ class Question:
 
 
 def read(line: bytes) -> Question:
-    """Parse one input line. Raise ``QuestionError`` if the line is not a valid question."""
+    """Parse one input line. Raise ``QuestionError`` if the line is not a valid oracle request."""
     if not line.strip():
         raise QuestionError("The line is empty.")
     try:
@@ -177,7 +184,7 @@ def _why(error: Exception) -> str:
 
 
 def _written(value: Json) -> bytes:
-    """Encode a value as compact JSON, as clients do."""
+    """Encode a value as JSON without whitespace, as NATS client libraries do."""
     try:
         data = _encoded(json.dumps(value, ensure_ascii=False, allow_nan=False, separators=(",", ":")))
     except (ValueError, RecursionError) as error:
