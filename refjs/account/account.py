@@ -35,17 +35,23 @@ class StreamLink:
         self.importer = importer
         self.source = source
         self._transform = transform
-        self._rng = Rng(0)  # Import transforms never use random numbers.
+        self._rng = Rng(0)  # Import transforms never use random numbers, so a fixed seed is enough.
         self._name = source if transform is None else transform.destination
         self.pattern = as_pattern(self._name)
-        """The pattern that an importer's subscription must overlap in order to receive imported messages."""
+        """The imported subjects as a wildcard pattern in the importing account.
+
+        A subscription receives imported messages only if its subject overlaps the pattern of imported subjects.
+        """
 
     def interest(self, wanted: Subject) -> Subject:
-        """Translate the importer's subject ``wanted``, which must overlap ``pattern``, into the exporter's subject."""
+        """Translate a subscription subject in the importing account into the exporting account's subject.
+
+        The subscription subject ``wanted`` must overlap ``pattern``.
+        """
         return interest_there(self.source, self._name, wanted)
 
     def receivers(self, subject: Subject) -> AccountReceivers | None:
-        """Return the importing account's route for a message on ``subject``, or None if it has no receivers.
+        """Return the subscriptions in the importing account that receive a message on ``subject``, or None if none do.
 
         ``subject`` must match ``source``. The importing account's built-in services do not receive imported messages.
         """
@@ -68,23 +74,33 @@ class Account:
         self._interest: Interest[Subscription] = Interest()
         self._all: dict[Subscription, None] = {}
         self._most = 0
-        """The peak size of ``_all`` since it was last rebuilt. A dict does not shrink when entries are deleted."""
+        """The highest number of subscriptions since the ``_all`` dict was last rebuilt.
+
+        The subscription dict is rebuilt after many removals, because a Python dict does not shrink when entries are
+        deleted.
+        """
         self._routes: dict[Subject, Route] = {}
         self._routes_below: dict[Subject, Route] = {}
-        """Routes shared by subjects that differ only in their last token, such as inboxes, keyed by prefix."""
+        """A cache of the subscribers for subjects that differ only in their last token, such as reply inboxes.
+
+        Each cache key is a subject without its last token.
+        """
         self._shared: dict[tuple[Subscription, ...], Route] = {}
         self._common: list[tuple[Subject, Route]] = []
-        """Recently used prefixes under which all subjects share one route, such as a consumer's ack prefix."""
+        """A cache of recently used subject prefixes under which every subject has the same subscribers.
+
+        The prefix of a consumer's ack subjects is a typical entry in the prefix cache.
+        """
         self._last_subject: Subject | None = None
         self._last_route: Route | None = None
-        """The route of the previous message. Consecutive messages often share the same subject object."""
+        """The subscribers of the previous message, cached because consecutive messages often have the same subject."""
         self._former_subject: Subject | None = None
         self._former_route: Route | None = None
-        """The route of the second most recent subject, cached because publishes and replies alternate."""
+        """The subscribers of the second most recent subject, cached because publishes and replies often alternate."""
         self.observers: list[Observer] = []
-        """Callbacks for each subscription that is added (+1) or removed (-1).
+        """The callbacks that are notified when a subscription is added (+1) or removed (-1).
 
-        A remote subscription counts by its weight.
+        For a remote queue group, the callbacks receive the change in the number of members.
         """
         self.mappings: Mappings | None = None
         """Subject mappings, applied to client publishes and to messages from other accounts (PRO-ACC-005)."""
@@ -93,17 +109,19 @@ class Account:
         self.service_routes: Interest[ServiceRoute] | None = None
         """The routes that carry requests to imported services and carry replies back to the requesters."""
         self.shadows: dict[Subscription, None] = {}
-        """Shadow subscriptions, which advertise the interest of stream importers and service imports but receive no
-        messages.
+        """The account's shadow subscriptions, which advertise interest to other servers but receive no messages.
+
+        Shadow subscriptions represent service imports and the subscribers in accounts that import this account's
+        streams.
         """
         self.shadow_observers: list[Observer] = []
         self.tally = Tally()
-        """Traffic totals of closed client connections. ``leaf_tally`` covers closed leaf node connections."""
+        """The traffic totals of closed client connections. ``leaf_tally`` holds the totals for closed leaf nodes."""
         self.leaf_tally = Tally()
         self.inserts = self.removes = 0
         self.matches = 0
         self.misses = 0
-        """The number of route lookups (``matches``) that missed the route cache."""
+        """The number of subject lookups that missed the route cache."""
 
     @property
     def tag(self) -> str:
@@ -131,7 +149,7 @@ class Account:
         self.subscribe_all([subscription])
 
     def subscribe_all(self, subscriptions: Sequence[Subscription]) -> None:
-        """Add all ``subscriptions``, and only then notify the observers."""
+        """Add several subscriptions, and notify the observers after the last subscription has been added."""
         for subscription in subscriptions:
             subject = subscription.subject
             self._interest.insert(subject, subscription)
@@ -152,7 +170,7 @@ class Account:
         self._changed(subscription, -subscription.weight)
 
     def unsubscribe_all(self, subscriptions: Sequence[Subscription]) -> None:
-        """Remove all ``subscriptions`` in linear time, and only then notify the observers."""
+        """Remove several subscriptions in linear time, and notify the observers after the last removal."""
         self._most = max(self._most, len(self._all))
         for subscription in subscriptions:
             subject = subscription.subject
@@ -176,7 +194,7 @@ class Account:
         self.forget_routes()
 
     def cast_shadow(self, shadow: Subscription) -> None:
-        """Add a shadow subscription, and notify the observers that advertise interest to other servers."""
+        """Add a shadow subscription, which advertises interest to other servers but receives no messages."""
         self.shadows[shadow] = None
         for observer in self.shadow_observers:
             observer(shadow, shadow.weight)
@@ -204,7 +222,10 @@ class Account:
             observer(subscription, delta)
 
     def route(self, subject: Subject) -> Route:
-        """Return the receivers of a message on ``subject``. The cost is independent of the number of subscriptions."""
+        """Return the receivers of a message on ``subject``.
+
+        The cost of a subject lookup does not depend on the total number of subscriptions.
+        """
         self.matches += 1
         last = self._last_route
         if last is not None and subject is self._last_subject:
@@ -228,7 +249,10 @@ class Account:
         return route
 
     def _find(self, subject: Subject) -> Route:
-        """Compute and cache the route for ``subject``, keyed by prefix if the prefix alone determines the route."""
+        """Look up the subscribers of ``subject`` and cache the result.
+
+        If every subject with the same prefix has the same subscribers, the result is cached under that prefix.
+        """
         if self.links is not None or self.service_routes is not None:
             return self._find_open(subject)
         subscriptions, decided = self._interest.find(subject)
@@ -289,7 +313,7 @@ class Account:
         self._forget_common()
 
     def _forget_common(self) -> None:
-        """Clear the caches of recent subjects and recent prefixes."""
+        """Clear the cached routes for the most recently used subjects and subject prefixes."""
         self._common = []
         self._last_subject = self._last_route = None
         self._former_subject = self._former_route = None

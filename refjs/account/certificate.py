@@ -11,7 +11,10 @@ _CHARACTER: Final = re.compile(r"\\([0-9A-Fa-f]{2})|\\?(.)", re.DOTALL)
 
 
 def candidates(tls: TlsState) -> list[str]:
-    """Return the candidate user names in lookup order: email addresses, DNS names, URIs, then the subject name."""
+    """Return the user names that a client certificate may map to, in lookup order.
+
+    A certificate's email addresses are tried first, followed by its DNS names, its URIs and its subject name.
+    """
     subject = [tls.subject] if tls.subject else []
     return [*tls.emails, *tls.dns_names, *tls.uris, *subject]
 

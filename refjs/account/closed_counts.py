@@ -1,6 +1,7 @@
 """Traffic totals of closed connections, which keep account and server statistics complete (EVT-MON-012).
 
-Open connections keep their own counters, so counting a message costs only two additions.
+A connection's counters are added to the account and server totals only when the connection closes. Counting a message
+on an open connection therefore updates only that connection's message and byte counters.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ class Tally:
 
     def __init__(self) -> None:
         self.connections = 0
-        """The total number of connections since startup. Only the server-wide tally maintains this count."""
+        """The total number of connections since startup, which is counted only for the server and not per account."""
         self.in_msgs = 0
         self.in_bytes = 0
         self.out_msgs = 0

@@ -1,7 +1,8 @@
 """Configuration records for accounts and users, which the I/O layer fills in and the core enforces.
 
-Subjects are stored as configured, durations are in nanoseconds, and sizes are in bytes. A limit of ``NO_LIMIT`` means
-unlimited. Configuration files (CFG-TOP-005) and JWTs (PRO-AUT-004) produce the same records.
+Subjects are stored exactly as they were configured. Durations are in nanoseconds, and sizes are in bytes. A limit of
+``NO_LIMIT`` means unlimited. Configuration files (CFG-TOP-005) and JWTs (PRO-AUT-004) are both parsed into the record
+types in this module.
 """
 
 from __future__ import annotations
@@ -89,11 +90,11 @@ class UserConfig:
     nkey: str = ""
     permissions: Permissions | None = None
     connection_types: frozenset[ConnectionType] = frozenset()
-    """The connection types that the user may use. An empty set allows all types."""
+    """The connection types that the user may use, or an empty set to allow all types."""
 
 
 CALLOUT_REQUESTS: Final = "$SYS.REQ.USER.AUTH"
-"""The subject of auth callout requests. These requests contain the credentials of connecting clients."""
+"""The subject of auth callout requests, which contain the credentials of connecting clients."""
 CALLOUT_ANSWERS: Final = "$SYS._INBOX.>"
 
 
@@ -126,8 +127,8 @@ class ResponseType(StrEnum):
 class LatencyConfig:
     """The latency tracking settings of an exported service.
 
-    Results are published on ``subject``. ``sampling`` is the percentage of requests to track, or 0 if the request
-    headers decide.
+    Latency measurements are published on ``subject``. ``sampling`` is the percentage of requests to track, or 0 to
+    track only the requests whose headers enable tracing.
     """
 
     subject: str
@@ -143,7 +144,7 @@ class StreamExport:
     accounts: tuple[str, ...] | None = None
     account_token_position: int = 0
     token_required: bool = False
-    """Whether an importer needs an activation token. Only an account JWT can set this field."""
+    """Whether an importing account needs an activation token, which only an account JWT can require."""
 
 
 @final
@@ -166,7 +167,8 @@ class ServiceExport:
 class StreamImport:
     """An import of the messages that ``account`` publishes on ``subject``.
 
-    The messages are delivered on the subject ``to`` or under ``prefix``. At most one of these two fields is set.
+    Imported messages are delivered on the subject ``to``, or on their original subject with ``prefix`` prepended. An
+    import cannot set both ``to`` and ``prefix``.
     """
 
     account: str
@@ -180,7 +182,10 @@ class StreamImport:
 @final
 @dataclass(frozen=True, slots=True)
 class ServiceImport:
-    """An import that forwards local requests on ``to`` (by default ``subject``) to ``subject`` in ``account``."""
+    """A service import, which forwards requests from the local subject ``to`` to ``subject`` in ``account``.
+
+    If ``to`` is empty, the local subject is the same as the exporting account's subject.
+    """
 
     account: str
     subject: str
@@ -193,7 +198,10 @@ class ServiceImport:
 @final
 @dataclass(frozen=True, slots=True)
 class MapTarget:
-    """A mapping destination that receives ``weight`` percent of messages, optionally only in one ``cluster``."""
+    """One destination of a subject mapping, which receives ``weight`` percent of the messages.
+
+    If ``cluster`` is set, the destination applies only to servers in that cluster.
+    """
 
     subject: str
     weight: int = 100
@@ -215,7 +223,10 @@ class MappingConfig:
 @final
 @dataclass(frozen=True, slots=True)
 class AccountLimits:
-    """An account's limits, which apply either to each connection or to all connections together (PRO-ACC-006)."""
+    """An account's limits on connections, leaf nodes, subscriptions and payload size (PRO-ACC-006).
+
+    The subscription and payload limits apply to each connection separately.
+    """
 
     max_connections: int = NO_LIMIT
     max_subscriptions: int = NO_LIMIT
@@ -255,14 +266,14 @@ class AccountConfig:
     jetstream: JetStreamLimits | None = None
     """The account's JetStream limits, or None if JetStream is disabled for the account (CFG-JS-004)."""
     jetstream_tiers: tuple[tuple[str, JetStreamLimits], ...] = ()
-    """JetStream limits per replication tier (``"R1"``, ``"R3"``). Only an account JWT can set this field."""
+    """JetStream limits per replication tier (``"R1"``, ``"R3"``), which only an account JWT can set."""
     default_permissions: Permissions | None = None
     trace_dest: str = ""
     """The subject that receives traces of messages whose ``traceparent`` header requests tracing (PRO-TRC-001)."""
     trace_sampling: int = 100
     """The percentage of messages with a sampled ``traceparent`` header that the server traces."""
     name_tag: str = ""
-    """The human-readable name of an account that is identified by a public key. Only an account JWT sets the tag."""
+    """The human-readable name from the account JWT, for an account that is identified by a public key."""
     tags: tuple[str, ...] = ()
     issuer: str = ""
     """The operator key that signed the account JWT, if the account has a JWT."""
@@ -288,7 +299,10 @@ class TrustConfig:
 @final
 @dataclass(frozen=True, slots=True)
 class SecurityConfig:
-    """The users that may connect and their accounts. By default, every client joins ``$G`` (PRO-ACC-008)."""
+    """The configuration of users, accounts and authentication.
+
+    By default, every client joins the global account ``$G`` (PRO-ACC-008).
+    """
 
     accounts: tuple[AccountConfig, ...] = ()
     users: tuple[UserConfig, ...] = ()
@@ -303,4 +317,4 @@ class SecurityConfig:
     verify_and_map: bool = False
     """Whether the server identifies the user by the client certificate (PRO-AUT-005)."""
     trust: TrustConfig | None = None
-    """The operator mode settings. In operator mode, accounts and users come from JWTs instead of this record."""
+    """The settings for operator mode, in which accounts and users come from JWTs instead of the configuration."""

@@ -39,7 +39,10 @@ LEAF_KINDS: Final = frozenset((ConnectionKind.LEAF, ConnectionKind.LEAF_WEBSOCKE
 @final
 @dataclass(frozen=True, slots=True)
 class TlsState:
-    """A TLS session. The name fields are empty unless the peer has a verified certificate (PRO-AUT-005)."""
+    """The details of a TLS session (PRO-AUT-005).
+
+    The peer's subject, email addresses, DNS names and URIs are empty unless the peer has a verified certificate.
+    """
 
     version: str
     """The TLS version, either ``1.2`` or ``1.3``."""
@@ -47,8 +50,10 @@ class TlsState:
     subject: str = ""
     """The distinguished name in nats-server's format, which is RFC 4514 with the standard attributes first."""
     subject_forms: tuple[str, ...] = ()
-    """Three forms of the distinguished name for matching: complete, without the attributes that nats-server ignores,
-    and without domain components.
+    """Three variants of the certificate's distinguished name, which are compared with the configured user names.
+
+    The first variant is the complete distinguished name. The second variant omits the attributes that nats-server
+    ignores, and the third variant omits the domain components.
     """
     emails: tuple[str, ...] = ()
     dns_names: tuple[str, ...] = ()
@@ -73,6 +78,6 @@ class Cookies:
 def is_kind_claimed(kind: ConnectionKind, claimed: tuple[str, ...]) -> bool:
     """Return whether a JWT's allowed connection types include ``kind`` (PRO-AUT-009).
 
-    The comparison is case-insensitive. An empty list allows all connection types.
+    Connection type names are compared case-insensitively. If the JWT lists no connection types, all types are allowed.
     """
     return not claimed or TYPES[kind].value in [each.upper() for each in claimed]

@@ -6,7 +6,10 @@ from typing import Protocol, final
 
 
 class Crypto(Protocol):
-    """The cryptographic operations that the core needs. Each check returns False for malformed input."""
+    """The cryptographic operations that the core needs.
+
+    The password and signature checks return False if their input is malformed.
+    """
 
     def password_matches(self, digest: bytes, password: bytes) -> bool:
         """Return whether ``password`` matches the bcrypt hash ``digest`` (PRO-AUT-002)."""
@@ -20,7 +23,7 @@ class Crypto(Protocol):
 
 @final
 class NoCrypto(Crypto):
-    """A stub that fails every check, for brokers that need no cryptography."""
+    """A stub that rejects every password hash and signature, for brokers that need no cryptography."""
 
     def password_matches(self, digest: bytes, password: bytes) -> bool:
         return False

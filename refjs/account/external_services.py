@@ -1,7 +1,7 @@
 """The external services that operator mode and auth callout need: JWT storage, server keys and time zones.
 
-The I/O layer implements these interfaces with files and cryptography. A broker that uses neither feature gets stub
-implementations.
+The I/O layer implements the interfaces in this module with real files and cryptography. A broker that uses neither
+operator mode nor auth callout gets stub implementations.
 """
 
 from __future__ import annotations

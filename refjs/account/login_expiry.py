@@ -28,12 +28,19 @@ def end_of_leave(user: UserClaims, limits: UserLimits, zones: TimeZones, now: Na
 
 
 def end_of_claims(expires: int, now: Nanos) -> Nanos:
-    """Return when a JWT with the given expiry times out, a whole number of seconds after ``now`` [observed 2.15.1]."""
+    """Return the time at which to close a connection whose JWT has the expiry timestamp ``expires``.
+
+    As in nats-server, the JWT expiry timer runs for a whole number of seconds from ``now`` [observed 2.15.1].
+    """
     return now + (expires - now // SECOND) * SECOND
 
 
 def _time_left(limits: UserLimits, zones: TimeZones, now: Nanos) -> Nanos:
-    """Return the longest time left in any active time range, or 0 if no range is active or the zone is unknown."""
+    """Return how much longer the user JWT's time-of-day ranges allow the user to stay connected.
+
+    If several time ranges include ``now``, the range that ends last is used. Return 0 if no time range includes ``now``
+    or if the time zone is unknown.
+    """
     offset = zones.offset(limits.times_location, now)
     if offset is None:
         return 0

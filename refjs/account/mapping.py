@@ -1,8 +1,8 @@
 """Subject mappings, which redirect an account's messages to other subjects (PRO-ACC-005, CFG-TOP-007).
 
-Each destination of a mapping receives a configured percentage of the messages. If the percentages total less than 100,
-the remaining messages keep their original subject. Destinations configured for this server's cluster override
-destinations that name no cluster.
+Each destination of a subject mapping receives a configured percentage of the messages. If a mapping's percentages add
+up to less than 100, the remaining messages keep their original subject. If a mapping has destinations for this server's
+cluster, the server ignores the destinations that name no cluster.
 """
 
 from __future__ import annotations
@@ -53,7 +53,10 @@ class Mapping:
 
 @final
 class Mappings:
-    """All subject mappings of an account. If several mappings match, the first in configuration order applies."""
+    """All subject mappings of an account.
+
+    If several mappings match a subject, the mapping that comes first in the configuration is applied.
+    """
 
     __slots__ = ("_found",)
 
@@ -78,8 +81,8 @@ def _position(mapping: Mapping) -> int:
 def make_mappings(configs: Sequence[MappingConfig], cluster: str) -> Mappings | None:
     """Build the valid subject mappings for a server in ``cluster``. Return None if there are no valid mappings.
 
-    A configuration file with an invalid mapping is rejected earlier. An account JWT can still contain invalid mappings,
-    which this function ignores.
+    A configuration file with an invalid subject mapping is rejected when the file is loaded. Invalid subject mappings
+    in an account JWT are ignored.
     """
     made: list[Mapping] = []
     for position, config in enumerate(configs):
@@ -111,7 +114,8 @@ def default_domain_mapping(domain: str) -> MappingConfig:
 def find_mapping_fault(config: MappingConfig) -> str:
     """Return nats-server's error message for an invalid mapping, or an empty string if it is valid (CFG-TOP-007).
 
-    This function also rejects an empty destination, which nats-server accepts and later crashes on.
+    A mapping with an empty destination is also rejected. nats-server accepts an empty mapping destination but crashes
+    later.
     """
     source = config.source.encode()
     if not is_valid_config_subject(source):

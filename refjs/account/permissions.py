@@ -15,7 +15,7 @@ from refjs.types.units import Nanos, Subject
 
 _KNOWN_MAX: Final = 1 << 12
 _REPLIES_MAX: Final = 1 << 12
-"""The number of tracked reply subjects at which expired reply subjects are purged."""
+"""The size at which a connection's table of permitted reply subjects is purged of expired entries."""
 _ONE_RESPONSE: Final = ResponseRule()
 
 
@@ -23,8 +23,8 @@ _ONE_RESPONSE: Final = ResponseRule()
 class _Patterns:
     """A permission list in which each entry is a subject with an optional queue group pattern.
 
-    An entry without a queue pattern applies to every queue group. If ``names_queues`` is false, entries with a queue
-    pattern are ignored, as in nats-server.
+    A permission entry without a queue pattern applies to every queue group. If ``names_queues`` is false, permission
+    entries with a queue pattern are ignored, as in nats-server.
     """
 
     def __init__(self, entries: tuple[str, ...], *, names_queues: bool) -> None:
@@ -33,7 +33,10 @@ class _Patterns:
         self._queues: Interest[bytes] | None = None
 
     def _index(self) -> Interest[bytes]:
-        """Return the queue patterns by subject. The index is lazy because a reload can create thousands of lists."""
+        """Return an index from each subject in the permission list to its queue group patterns.
+
+        The index is built on first use, because a reload can create thousands of permission lists.
+        """
         queues = self._queues
         if queues is None:
             queues = self._queues = Interest()
@@ -44,13 +47,17 @@ class _Patterns:
         return queues
 
     def hold(self, subject: Subject) -> bool:
-        """Return whether ``subject`` matches any entry, ignoring queues and treating its wildcards as literals."""
+        """Return whether ``subject`` matches any entry in the permission list, regardless of queue groups.
+
+        Wildcards in ``subject`` are treated as literal tokens.
+        """
         return self._index().has_interest(subject)
 
     def allow(self, subject: Subject, queue: bytes) -> bool:
-        """Return whether the list allows a subscription.
+        """Return whether the allow list permits a subscription.
 
-        If any entries for ``subject`` name queue groups, a queue subscription must match one of those entries.
+        If the allow list names specific queue groups for a subject, a queue subscription on that subject must use one
+        of those groups.
         """
         found = self._index().match(subject)
         named = [pattern for pattern in found if pattern]
@@ -67,7 +74,7 @@ class _Patterns:
 class SubjectLists:
     """Compiled allow and deny lists, which connections with identical permissions can share.
 
-    An allow list of None allows all subjects.
+    If an allow list is None, all subjects are allowed.
     """
 
     def __init__(self, permissions: Permissions) -> None:
@@ -80,7 +87,10 @@ class SubjectLists:
 
 @final
 class _Reply:
-    """A reply subject that the client may publish to, with its arrival time and its number of uses."""
+    """A temporary permission to publish to one reply subject.
+
+    The permission records when the request arrived and how often the reply subject has been used.
+    """
 
     __slots__ = ("asked", "since")
 
@@ -91,7 +101,7 @@ class _Reply:
 
 @final
 class CompiledPermissions:
-    """The compiled permissions of one connection. ``clock`` returns the time of the current broker turn."""
+    """The compiled permissions of one connection. ``clock`` returns the broker's current time."""
 
     def __init__(self, permissions: Permissions, clock: Callable[[], Nanos], lists: SubjectLists | None = None) -> None:
         """Compile ``permissions``, reusing the precompiled ``lists`` if they are given."""
@@ -99,7 +109,7 @@ class CompiledPermissions:
         self.filters = bool(permissions.subscribe.deny)
         """Whether messages for wildcard subscriptions must be checked against the deny list (PRO-PRM-004)."""
         self.is_new = False
-        """Whether the connection may still have older subscriptions that these permissions forbid (PRO-AUT-008)."""
+        """Whether a reload installed these permissions and some subscriptions still await a recheck (PRO-AUT-008)."""
         self._responses = permissions.responses if permissions.responses is not None else _ONE_RESPONSE
         self._clock = clock
         self._known: dict[Subject, bool] = {}
@@ -109,7 +119,10 @@ class CompiledPermissions:
     # -- publishing -----------------------------------------------------------------------------------------------
 
     def may_publish(self, subject: Subject) -> bool:
-        """Return whether the client may publish on ``subject``. A permitted reply counts toward its reply limit."""
+        """Return whether the client may publish on ``subject``.
+
+        If only ``allow_responses`` permits the publish, the publish counts toward the maximum number of responses.
+        """
         known = self._known.get(subject)
         if known is None:
             allow = self._lists.publish_allow
@@ -135,8 +148,8 @@ class CompiledPermissions:
     def note_reply(self, reply: Subject) -> None:
         """Allow the client to publish a response to the reply subject of a message that it received.
 
-        The reply subject is not recorded if the client may already publish to it. As in nats-server, that check counts
-        as one use of a recorded reply subject [observed 2.15.1].
+        No temporary permission is granted if the client may already publish to the reply subject. As in nats-server,
+        receiving the same reply subject again uses up one of the responses allowed for that subject [observed 2.15.1].
         """
         if not self.may_publish(reply):
             if len(self._replies) >= self._replies_most:
@@ -165,7 +178,7 @@ class CompiledPermissions:
 def _allowed(rule: SubjectRule, *, nothing: bool, names_queues: bool) -> _Patterns | None:
     """Return the compiled allow list, or None if all subjects are allowed.
 
-    If the rule has no allow list and ``nothing`` is true, no subject is allowed.
+    If ``nothing`` is true, a missing allow list forbids every subject instead of allowing every subject.
     """
     if rule.allow:
         return _Patterns(rule.allow, names_queues=names_queues)

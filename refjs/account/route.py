@@ -46,10 +46,11 @@ class AccountReceivers:
 
 @final
 class CrossAccountRoute:
-    """The part of a route that leads to other accounts.
+    """The receivers of a subject that are in other accounts than the publisher.
 
-    A queue group can span accounts. Such a group is removed from each account's route, including the publisher's, and
-    is stored in ``groups`` as a list of per-account parts (PRO-ACC-011).
+    A queue group can have members in several accounts. A queue group that spans accounts is removed from the route of
+    each account, including the publisher's account. ``groups`` lists the members of each cross-account queue group by
+    account (PRO-ACC-011).
     """
 
     __slots__ = ("accounts", "groups", "home", "service_routes")
@@ -109,15 +110,15 @@ class Route:
         return self.groups + [group for route in own for group in route.groups]
 
     def size(self) -> int:
-        """Return the total number of subscriptions that the receivers in this account represent."""
+        """Return the number of subscribers in this account, counting every member of a remote queue group."""
         return sum(s.weight for s in self.plain) + sum(s.weight for group in self.groups for s in group)
 
     def listens(self, target: Subject, group: bytes) -> bool:
         """Return whether a subscription to exactly ``target`` exists in the queue group ``group``.
 
-        An empty ``group`` selects plain subscriptions. Wildcard subscriptions in this account do not count
-        (CON-PSH-002). Wildcard subscriptions in importing accounts do count, because those accounts may use a different
-        subject.
+        If ``group`` is empty, only subscriptions outside queue groups are considered. Wildcard subscriptions in this
+        account are ignored (CON-PSH-002). Wildcard subscriptions in importing accounts are accepted, because an
+        importing account may receive the messages on a different subject.
         """
         own = self.plain if not group else next((each for each in self.groups if each[0].queue == group), [])
         if any(subscription.subject == target for subscription in own):

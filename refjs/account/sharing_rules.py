@@ -218,7 +218,10 @@ def closes_cycle(name: str, item: ServiceImport, made: Mapping[str, list[Service
 
 
 def _leads_back(name: str, wanted: Subject, seen: set[str], made: Mapping[str, list[ServiceImport]]) -> bool:
-    """Follow requests on ``wanted`` through the imports to detect a cycle, as nats-server does [observed 2.15.1]."""
+    """Return whether requests on ``wanted`` would loop through a cycle of service imports.
+
+    The search for import cycles follows the same steps as in nats-server [observed 2.15.1].
+    """
     for item in made.get(name, ()):
         if collides(wanted, as_pattern(item.subject.encode())):
             if item.account in seen:

@@ -11,7 +11,10 @@ from refjs.types.message import Client, Message
 from refjs.types.units import Subject
 
 Receiver: TypeAlias = Callable[[Message], bool]
-"""A built-in service's callback, which takes a message and returns whether it counts as received (PRO-DLV-009)."""
+"""The callback through which a built-in service receives a message.
+
+The callback returns whether the service counts as a receiver of the message (PRO-DLV-009).
+"""
 
 
 class AccountLink(ABC):
@@ -19,7 +22,10 @@ class AccountLink(ABC):
 
     @abstractmethod
     def takes(self, subject: Subject, origin: AccountLink | None) -> bool:
-        """Return whether a message may be sent over this link. ``origin`` is the link it arrived on, or None."""
+        """Return whether a message may be sent over this leaf node link.
+
+        ``origin`` is the leaf node link on which the message arrived, or None if it did not come from a leaf node.
+        """
 
     @abstractmethod
     def carry(self, message: Message, queues: list[bytes]) -> None:
@@ -28,7 +34,7 @@ class AccountLink(ABC):
 
 @final
 class Subscription:
-    """A subscription with exactly one receiver: a ``client``, a service (``sink``), a ``peer`` server or a ``link``."""
+    """A subscription, which delivers to exactly one client, built-in service, cluster peer or leaf node link."""
 
     __slots__ = (
         "client",
@@ -69,7 +75,7 @@ class Subscription:
         self.peer = peer
         self.link = link
         self.weight = 1
-        """The number of subscribers represented.
+        """The number of subscribers that this subscription stands for.
 
         A leaf node subscription can represent a whole queue group (LEAF-OPS-002).
         """
@@ -78,16 +84,19 @@ class Subscription:
         self.rights: CompiledPermissions | None = None
         """The permissions that filter deliveries to a wildcard subscription (PRO-PRM-004).
 
-        After a reload, every subscription holds the new permissions until it has been rechecked.
+        After a reload changes a user's permissions, deliveries to each of the user's subscriptions are filtered until
+        that subscription has been rechecked.
         """
         self.defers = defers
-        """Whether this service may defer the processing of a message (see ``engine.router``)."""
+        """Whether the subscribing service may delay messages to batch them into one log entry (see ``engine.router``).
+        """
         self.max_msgs = 0
         """The number of deliveries after which the subscription is removed, or 0 for no limit (PRO-DLV-004)."""
         self.delivered = 0
         self.head_subject = b""
         self.head = b""
-        """The cached start of the message frame for ``head_subject``, the last subject delivered (see ``encode.head``).
+        """The cached beginning of the MSG frame for the last subject delivered to this subscription (see
+        ``encode.head``).
         """
 
     def receives(self, subject: Subject) -> bool:

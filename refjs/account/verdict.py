@@ -21,7 +21,7 @@ class Admitted:
 
     account: str
     user: str = ""
-    """The user name or public key shown in monitoring output. The name is empty if no login was required."""
+    """The user name or public key shown in monitoring output, or an empty string if no login was required."""
     permissions: Permissions | None = None
     max_payload: int = NO_LIMIT
     max_subscriptions: int = NO_LIMIT
@@ -51,13 +51,19 @@ class LoginRefused:
 @final
 @dataclass(frozen=True, slots=True)
 class Undecided:
-    """A login that awaits the auth callout service. The client's operations are buffered meanwhile (PRO-AUT-006)."""
+    """A login that is waiting for a response from the auth callout service (PRO-AUT-006).
+
+    The client's operations are buffered until the auth service responds.
+    """
 
 
 @final
 @dataclass(frozen=True, slots=True)
 class Hashed:
-    """A login that awaits a slow bcrypt check. The result is ``granted`` if ``password`` matches ``digest``."""
+    """A login that is waiting for a slow bcrypt password check.
+
+    If ``password`` matches the hash ``digest``, the client receives the login result in ``granted``.
+    """
 
     digest: bytes
     password: bytes

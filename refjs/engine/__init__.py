@@ -1,1 +1,1 @@
-"""The machinery of one server turn, which handles an event: events, routing, timers and effects."""
+"""The components that a server uses to handle an event: message routing, timers, and the event and effect types."""

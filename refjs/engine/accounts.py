@@ -80,7 +80,7 @@ class Accounts:
     def remove(self, name: str) -> None:
         """Remove the account ``name``, which must have no connections.
 
-        If the account is added again later, it regains its stored data.
+        If a removed account is added again later, its stored data becomes available again.
         """
         account = self.by_name.pop(name)
         self._retired[name] = account

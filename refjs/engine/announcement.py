@@ -24,14 +24,17 @@ class Endpoint:
 @final
 @dataclass(frozen=True, slots=True)
 class Announcement:
-    """The addresses advertised to clients and leaf nodes. ``lame_duck`` asks them to move away (PRO-LIV-003)."""
+    """The server addresses that are advertised to clients and leaf nodes.
+
+    If ``lame_duck`` is true, clients are asked to reconnect to another server (PRO-LIV-003).
+    """
 
     client: Endpoint = field(default_factory=Endpoint)
     websocket: Endpoint = field(default_factory=Endpoint)
     connect_urls: tuple[str, ...] = ()
     ws_connect_urls: tuple[str, ...] = ()
     leafnode_urls: tuple[str, ...] = ()
-    """The addresses at which leaf nodes can connect. An empty tuple leaves the previous addresses unchanged."""
+    """The addresses at which leaf nodes can connect, or an empty tuple to keep advertising the previous addresses."""
     lame_duck: bool = False
 
     def endpoint(self, kind: ConnectionKind) -> Endpoint:

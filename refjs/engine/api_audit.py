@@ -1,7 +1,7 @@
 """JetStream API audit advisories, which report each request, its client and the response (EVT-ADV-001).
 
-A request is recorded only if the advisory subject has a subscriber. The advisory is published when the server responds
-to the request.
+An API request is recorded only if the audit advisory subject has a subscriber. The audit advisory is published when the
+server responds to the API request.
 """
 
 from __future__ import annotations
@@ -20,7 +20,10 @@ from refjs.types.units import Nanos, Subject
 _SUBJECT: Final = b"$JS.EVENT.ADVISORY.API"
 _KIND: Final = "io.nats.jetstream.advisory.v1.api_audit"
 _OPEN_MAX: Final = 1024
-"""The maximum number of recorded requests. At the limit, all are discarded so that unanswered ones cannot leak."""
+"""The maximum number of API requests that are recorded while they wait for a response.
+
+When the limit is reached, all recorded requests are discarded, so that unanswered requests cannot leak memory.
+"""
 
 _Asked: TypeAlias = "tuple[str, str, str]"
 
@@ -47,7 +50,7 @@ class ApiAudit:
     def client_of(self, account: Account) -> str:
         """Return the requesting client's details as JSON.
 
-        For a request that came through an import, the details are limited to those that the import shares
+        If the request came through a service import, only the client details that the import shares are included
         (PRO-ACC-003).
         """
         requester = self._router.requester

@@ -25,7 +25,7 @@ def user_of(connection: Connection) -> str:
 
 
 def claims_of(connection: Connection) -> tuple[str, str]:
-    """Return the connection's user JWT and the JWT's issuer key. Both are empty outside operator mode."""
+    """Return the connection's user JWT and the JWT's issuer key, or two empty strings outside operator mode."""
     admitted = connection.admitted
     if admitted is None or admitted.claims is None:
         return "", ""
@@ -54,8 +54,8 @@ def certificates_json(tls: TlsState) -> str:
 def client_json(connection: Connection, server: str = "", *, rtt: bool = True) -> str:
     """Return a client's details as a JSON object.
 
-    For an advisory, pass ``server`` to include the server name. Without ``server``, the object has the form used in
-    system events, which includes the account's name tag and the JWT details.
+    For a JetStream advisory, pass ``server`` to include the server name. If ``server`` is omitted, the JSON object uses
+    the system event format, which includes the account's name tag and the JWT details.
     """
     members = Members()
     members.time("start", connection.started)

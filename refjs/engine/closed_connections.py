@@ -40,11 +40,17 @@ def reason_of(text: str) -> str:
 
 
 _SUBSCRIPTIONS_MAX: Final = 64
-"""The maximum number of subscriptions recorded per closed connection. The total count is always recorded."""
+"""The maximum number of subscriptions whose details are kept for each closed connection.
+
+A closed connection's total number of subscriptions is recorded even if some details are omitted.
+"""
 
 
 def remember(connection: Connection) -> bytes:
-    """Encode a record of a closing connection. Call this before the connection's subscriptions are removed."""
+    """Encode the monitoring record of a connection that is closing.
+
+    Call this function before the connection's subscriptions are removed.
+    """
     options, tls, account = connection.options, connection.tls, connection.account
     out = Writer()
     out.u64(connection.id)
@@ -166,10 +172,13 @@ class ClosedConnection:
         self.has_account = given.flag()
         """Whether the connection was bound to an account other than the global account."""
         self.lines = given.blob()
-        """The recorded subscriptions, one per line, which may be fewer than ``num_subs``."""
+        """The closed connection's subscriptions, encoded one per line.
+
+        If the connection had many subscriptions, the record has fewer lines than ``num_subs``.
+        """
 
     def subscriptions(self) -> list[Subscription]:
-        """Return the recorded subscriptions, which are not attached to any connection."""
+        """Return the closed connection's recorded subscriptions as standalone ``Subscription`` objects."""
         return [_subscription(line) for line in self.lines.split(b"\n")] if self.lines else []
 
 
@@ -208,11 +217,14 @@ class ClosedConnections:
         return [ClosedConnection(record) for record in self._kept]
 
     def find(self, conn: ConnId) -> ClosedConnection | None:
-        """Return the record of the connection ``conn``, or None. The search starts with the newest record."""
+        """Return the record of the closed connection ``conn``, or None, searching from newest to oldest."""
         return next((ClosedConnection(record) for record in reversed(self._kept) if is_of(record, conn)), None)
 
     def add(self, connection: Connection, reason: str, now: Nanos) -> None:
-        """Record a connection that closed at ``now``. Call this before the connection's subscriptions are removed."""
+        """Record a connection that closed at time ``now``.
+
+        Call this method before the connection's subscriptions are removed.
+        """
         connection.stopped = now
         connection.reason = reason
         account = connection.account

@@ -1,6 +1,7 @@
 """Monitoring data about other servers: route connections, leaf node remotes and Raft groups.
 
-The broker does not own this data. The server process manages the routes, and the cluster node manages the Raft groups.
+The broker only reads the state of routes and Raft groups. The server process manages the routes, and the cluster node
+manages the Raft groups.
 """
 
 from __future__ import annotations
@@ -49,11 +50,14 @@ class RouteView:
 @final
 @dataclass(slots=True)
 class MemberView:
-    """Another member of a Raft group, as the leader sees it. A follower has liveness data only for the leader."""
+    """The leader's view of another member of a Raft group.
+
+    A follower knows when it last received a message from the leader, but has no such data for other followers.
+    """
 
     name: str
     heard_at: Nanos = 0
-    """The time of the last message from the member, or 0 if this server has no record of one."""
+    """The time of the last message from the Raft group member, or 0 if no message has been recorded."""
     match: int = 0
     """The highest log index that the member is known to have stored."""
     current: bool = False
@@ -80,11 +84,15 @@ class GroupView:
     last_index: int = 0
     last_term: int = 0
     is_member: bool = True
-    """Whether this server is a voting member of the group. A non-voting server can only follow."""
+    """Whether this server is a voting member of the Raft group. A non-voting server can only be a follower."""
     has_quorum: bool = False
-    """On a leader, whether a majority has responded recently. On a follower, whether a leader is known."""
+    """Whether the Raft group appears to have a quorum.
+
+    A leader reports a quorum if a majority of the members have responded recently. A follower reports a quorum if it
+    knows the current leader.
+    """
     heals: bool = False
     """Whether this server has lost log entries and cannot lead until other members have restored them."""
     fault: str = ""
-    """The reason why this server has halted in the group, or an empty string if it is running."""
+    """The error that stopped this server's replica of the Raft group, or an empty string if the replica is running."""
     members: list[MemberView] = field(default_factory=list)

@@ -1,8 +1,8 @@
 """The interface through which the JetStream API inspects and changes the cluster (CLU).
 
-Each method either returns this server's current knowledge or delivers its result later through a callback.
-``SingleServer`` implements the same interface, so most services do not need to know whether the server is clustered.
-The few services that check ``is_standalone`` document their reason.
+Each ``ClusterView`` method either answers immediately from local state or delivers its result later through a callback.
+``SingleServer`` implements ``ClusterView`` for a standalone server, so most services do not need to know whether the
+server is clustered. The few services that check ``is_standalone`` have a comment that explains why.
 """
 
 from __future__ import annotations
@@ -21,7 +21,10 @@ if TYPE_CHECKING:
     from refjs.types.records import GroupInfo, PeerInfo
 
 ReplyCallback: TypeAlias = Callable[[dict[str, bytes]], None]
-"""A callback that receives the responses by stream name. Streams that did not respond in time are omitted."""
+"""A callback that receives the responses of the stream leaders, keyed by stream name.
+
+A stream is omitted from the responses if its leader did not respond in time.
+"""
 
 
 class ClusterView(ABC):
@@ -40,7 +43,7 @@ class ClusterView(ABC):
 
     @abstractmethod
     def members(self, group: str) -> list[PeerInfo]:
-        """Return the sorted members of one of this server's groups, as this server sees them."""
+        """Return the sorted member list of a Raft group, according to this server's local state."""
 
     @abstractmethod
     def leader_of(self, assignment: AssignStream) -> str:
@@ -48,7 +51,7 @@ class ClusterView(ABC):
 
     @abstractmethod
     def leaderless(self, assignment: AssignStream) -> bool:
-        """Return whether a local stream has been leaderless long enough to report it to clients (CLU-RD-002)."""
+        """Return whether a stream has had no leader for long enough that clients should get an error (CLU-RD-002)."""
 
     @abstractmethod
     def damaged(self, assignment: AssignStream) -> bool:
@@ -60,7 +63,10 @@ class ClusterView(ABC):
 
     @abstractmethod
     def without_leader(self) -> bool:
-        """Return whether the meta group has been leaderless long enough to report it (CLU-MET-003, CLU-MET-005)."""
+        """Return whether the meta group has had no leader for long enough that clients should get an error.
+
+        See CLU-MET-003 and CLU-MET-005.
+        """
 
     @abstractmethod
     def ask(self, account: str, about: str, streams: list[str], callback: ReplyCallback) -> None:
@@ -88,18 +94,21 @@ class ClusterView(ABC):
 
     @abstractmethod
     def why_it_stays(self, assignment: AssignStream, wanted: StreamConfig) -> ApiError | None:
-        """Return an error if the update to ``wanted`` cannot move or scale the stream now (CLU-CHG-003)."""
+        """Return an error if a stream cannot currently be moved or scaled as an update requires (CLU-CHG-003)."""
 
     @abstractmethod
     def peers_after(self, assignment: AssignStream, wanted: StreamConfig) -> list[str]:
-        """Return the stream's servers after an update to ``wanted``, leader first.
+        """Return the servers that will host a stream after its configuration changes to ``wanted``, leader first.
 
-        The result is empty if the stream stays on its current servers.
+        Return an empty list if the stream stays on its current servers.
         """
 
     @abstractmethod
     def abandon(self, assignment: AssignStream) -> None:
-        """Request the deletion of a stream whose restore failed. The request may be lost (STR-RST-004)."""
+        """Request the deletion of a stream whose restore failed.
+
+        The deletion request is best effort and may be lost (STR-RST-004).
+        """
 
     @abstractmethod
     def dismiss(self, server: str, done: Callable[[], None]) -> ApiError | None:
@@ -111,11 +120,12 @@ class ClusterView(ABC):
 
 @final
 class SingleServer(ClusterView):
-    """The cluster view of a standalone server.
+    """The ``ClusterView`` implementation for a standalone server.
 
-    A standalone server holds every stream and manages the metadata itself. Services ask about leadership only if this
-    server does not lead a stream or the metadata. On a standalone server, that happens only if the log is damaged, so
-    this view always reports that there is no leader.
+    A standalone server holds every stream and manages the metadata itself. The JetStream API looks for another leader
+    only if this server is not the leader of a stream or of the metadata. A standalone server leads every stream and the
+    metadata unless the corresponding log is damaged. ``SingleServer`` therefore answers every leadership query by
+    reporting that there is no leader.
     """
 
     def __init__(self) -> None:

@@ -21,7 +21,10 @@ _PROTOCOL_VIOLATION: Final = "Protocol Violation"
 
 @final
 class Connection(Client):
-    """The state of one connection. The buffers in ``out`` are combined into one write at the end of the turn."""
+    """The state of one connection.
+
+    The output buffers in ``out`` are combined into one write after the broker has handled the current event.
+    """
 
     __slots__ = (
         "account",
@@ -94,7 +97,7 @@ class Connection(Client):
         self.rights: CompiledPermissions | None = None
         """The connection's publish and subscribe permissions, or None if it is unrestricted (PRO-PRM)."""
         self.responder: CompiledPermissions | None = None
-        """The connection's permissions if they allow responses to the requests that it receives (PRO-PRM-006)."""
+        """The connection's permissions if they include ``allow_responses``, and otherwise None (PRO-PRM-006)."""
         self.max_payload = 0
         """The largest payload that the connection may publish, in bytes."""
         self.max_subscriptions = NO_LIMIT
@@ -104,7 +107,7 @@ class Connection(Client):
         self.nonce = ""
         """The nonce that the server sent in INFO, or an empty string if it sent none (PRO-INF-005)."""
         self.literal: Subject = b""
-        """The last subject from a pedantic client that was validated as a literal publish subject."""
+        """The last valid publish subject from a client in pedantic mode, cached to avoid validating it again."""
         self.greeted = False
         """Whether the server has sent the INFO that follows the client's CONNECT and PING (PRO-INF-006)."""
         self.closing = ""
@@ -119,9 +122,9 @@ class Connection(Client):
         self.out_msgs = 0
         self.out_bytes = 0
         self.out_seen = 0
-        """The value of ``out_msgs`` at the last write."""
+        """The number of messages that had been sent to the connection as of the last socket write."""
         self.ended = False
-        """Whether the broker has already closed the connection in response to ``closing``."""
+        """Whether the broker has finished closing a connection that was marked as ``closing``."""
         self.stopped: Nanos = 0
         """The time at which the connection closed. ``reason`` holds the cause."""
         self.reason = ""

@@ -33,11 +33,14 @@ if TYPE_CHECKING:
 
 _LOG_INTERVAL: Final[Nanos] = 10 * SECOND
 _FREED_PER_TURN: Final = 2048
-"""The number of messages from a purged stream that are freed per turn, so that other work is not delayed."""
+"""The number of purged messages to free in one batch, which is kept small so that other work is not delayed."""
 
 
 class Worker(ABC):
-    """A component that does a bounded amount of work at the end of each turn in which it is woken."""
+    """A component that the broker runs after handling an event, if ``Engine.wake`` has scheduled the component.
+
+    Each run of a worker does a bounded amount of work.
+    """
 
     awake: bool = False
 
@@ -52,7 +55,7 @@ class Hooks:
     """The callbacks through which components invoke the broker. ``broker.Broker`` provides the implementations."""
 
     write_logs: Callable[[], None]
-    """Writes the turn's changes to the logs before any message reports those changes."""
+    """Writes pending changes to the JetStream logs, which must happen before clients are notified of the changes."""
     lose_disk: Callable[[DiskError], None]
     """Shuts down JetStream after a disk write fails."""
     describe: Callable[[], str]
@@ -67,7 +70,7 @@ class Hooks:
 
 @final
 class Engine:
-    """The components that all services of a broker share. ``now`` is the time of the current turn."""
+    """The components that all services of a broker share. ``now`` is the time of the event being handled."""
 
     def __init__(  # noqa: PLR0913, PLR0917 - one argument per shared dependency
         self,
@@ -97,7 +100,7 @@ class Engine:
         self.audit = ApiAudit(options, self.router, rng, self.time)
         self.timers = Timers()
         self.lines: list[LogLine] = []
-        """The log lines to emit at the end of the turn."""
+        """The server log lines to emit after the broker has handled the current event."""
         self.shutdown_hooks: list[Callable[[ConnId], None]] = []
         """Callbacks that run when a client disconnects."""
         self._last_logged: dict[str, Nanos] = {}
@@ -109,13 +112,13 @@ class Engine:
         self.fast_batches_open = 0
         """The number of open fast-ingest batches across all streams (STR-FST-003)."""
         self.awake: list[Worker] = []
-        """The workers to run at the end of the turn."""
+        """The workers to run after the broker has handled the current event."""
         self._listeners: dict[Subject, dict[Worker, None]] = {}
         self._discarded: list[Discarded[SubjectChain]] = []
         self._freeing = Timer(self._free)
 
     def time(self) -> Nanos:
-        """Return the time of the current turn."""
+        """Return the time of the event that the broker is handling."""
         return self.now
 
     def log(self, level: Level, text: str) -> None:
@@ -128,7 +131,10 @@ class Engine:
         return lines
 
     def log_rate_limited(self, level: Level, text: str, about: str = "") -> None:
-        """Log a message at most once every ten seconds per topic. The topic is ``about``, or else the text."""
+        """Log a message, unless a message with the same key was logged within the last ten seconds.
+
+        The rate limiting key is ``about``, or the message text if ``about`` is empty.
+        """
         last = self._last_logged.get(about or text)
         if last is None or self.now - last >= _LOG_INTERVAL:
             self._last_logged[about or text] = self.now
@@ -139,13 +145,16 @@ class Engine:
         self.log(Level.ERROR, f"{connection.label} - {text}")
 
     def wake(self, worker: Worker) -> None:
-        """Schedule ``worker`` to run at the end of this turn."""
+        """Schedule ``worker`` to run after the broker has handled the current event."""
         if not worker.awake:
             worker.awake = True
             self.awake.append(worker)
 
     def free(self, discarded: Discarded[SubjectChain]) -> None:
-        """Free a stream's discarded messages. In incremental mode, the work is spread over several turns."""
+        """Free the memory of messages that a stream has discarded.
+
+        In incremental mode, the messages are freed in batches so that other clients are not delayed.
+        """
         if not self.incremental:
             discarded.clear()
         elif not discarded.is_empty():
@@ -160,18 +169,18 @@ class Engine:
             self.timers.set(self._freeing, now + 1)
 
     def listen_for_interest(self, subject: Subject, worker: Worker) -> None:
-        """Wake ``worker`` whenever ``subject`` gains or loses interest."""
+        """Schedule ``worker`` to run whenever ``subject`` gains or loses subscribers."""
         self._listeners.setdefault(subject, {})[worker] = None
 
     def stop_listening(self, subject: Subject, worker: Worker) -> None:
-        """Stop waking ``worker`` for interest changes on ``subject``."""
+        """Stop scheduling ``worker`` when the subscribers of ``subject`` change."""
         workers = self._listeners[subject]
         del workers[worker]
         if not workers:
             del self._listeners[subject]
 
     def interest_changed(self, pattern: Subject) -> None:
-        """Wake the workers that listen for interest in a subject that ``pattern`` matches."""
+        """Schedule the workers that are watching for subscriber changes on any subject that matches ``pattern``."""
         if pattern in self._listeners:
             for worker in self._listeners[pattern]:
                 self.wake(worker)

@@ -1,6 +1,6 @@
-"""The events that ``Broker.step`` accepts and the effects that it returns, as closed unions.
+"""The union types of all events that ``Broker.step`` accepts and all effects that it returns.
 
-Frequent events and effects are written to be cheap to construct (docs/decisions/0005).
+The classes for frequent events and effects are designed to be cheap to instantiate (docs/decisions/0005).
 """
 
 from __future__ import annotations
@@ -26,7 +26,10 @@ from refjs.wire.operations import Operation
 @final
 @dataclass(slots=True)
 class ConnectionOpened:
-    """A client connected from ``host:port``. ``tls`` is set if the TLS handshake preceded INFO (PRO-AUT-012)."""
+    """A client has connected from ``host:port``.
+
+    ``tls`` is set if the TLS handshake took place before the server sent INFO (PRO-AUT-012).
+    """
 
     conn: ConnId
     host: str
@@ -59,7 +62,7 @@ class ConnectionClosed:
 
 @final
 class Received:
-    """The operations parsed from one read of a connection, in order."""
+    """The protocol operations that were parsed from one socket read on a client connection, in order."""
 
     __slots__ = ("conn", "operations")
 
@@ -82,7 +85,7 @@ class Announced:
 @final
 @dataclass(slots=True)
 class SecurityChanged:
-    """The users and accounts were reloaded (PRO-AUT-008). This event does not occur in operator mode."""
+    """The users and accounts were reloaded (PRO-AUT-008). ``SecurityChanged`` does not occur in operator mode."""
 
     security: SecurityConfig
 
@@ -90,7 +93,7 @@ class SecurityChanged:
 @final
 @dataclass(slots=True)
 class LimitsChanged:
-    """The server's limits were reloaded (CFG-RLD-003). Sizes are in bytes, and the interval is in nanoseconds."""
+    """The server's limits were reloaded (CFG-RLD-003). Sizes are in bytes, and the ping interval is in nanoseconds."""
 
     max_payload: int
     max_control_line: int
@@ -105,7 +108,7 @@ class LimitsChanged:
 class JetStreamSwitched:
     """JetStream was enabled with ``disk`` and the encryption ``keys``, or disabled if ``disk`` is None.
 
-    Only a standalone server supports this event (CFG-RLD-007).
+    Only a standalone server can enable or disable JetStream at run time (CFG-RLD-007).
     """
 
     disk: Disk | None
@@ -176,7 +179,10 @@ class LeafOpened:
 @final
 @dataclass(slots=True)
 class HubReached:
-    """The server connected to a hub as a leaf node and received ``info``. ``remote`` configures the response."""
+    """The server has connected to a hub as a leaf node and has received the hub's INFO.
+
+    ``remote`` holds the settings for the CONNECT that this server sends to the hub.
+    """
 
     conn: ConnId
     host: str
@@ -189,7 +195,7 @@ class HubReached:
 @final
 @dataclass(slots=True)
 class LeafReceived:
-    """The operations parsed from one read of a leaf node connection, in order."""
+    """The protocol operations that were parsed from one socket read on a leaf node connection, in order."""
 
     conn: ConnId
     operations: list[LeafOperation]
@@ -217,7 +223,7 @@ Event: TypeAlias = Received | DeadlineReached | DiskSynced | RareEvent
 @final
 @dataclass(slots=True, init=False)
 class Send:
-    """Write ``data`` to the connection. Each step returns at most one ``Send`` per connection."""
+    """Write ``data`` to the connection. Each ``Broker.step`` call returns at most one ``Send`` per connection."""
 
     conn: ConnId
     data: bytes
@@ -257,7 +263,7 @@ class SyncDisk:
 class CheckPassword:
     """Check ``password`` against the hash ``digest`` in the background, and then report ``PasswordChecked``.
 
-    The broker emits this effect only if ``BrokerOptions.passwords_outside`` is set (PRO-AUT-002).
+    The broker emits ``CheckPassword`` only if ``BrokerOptions.passwords_outside`` is set (PRO-AUT-002).
     """
 
     conn: ConnId

@@ -19,7 +19,7 @@ class LeafOptions:
     urls: tuple[str, ...] = ()
     """The ``host:port`` addresses at which leaf nodes can connect (LEAF-RMT-001)."""
     security: SecurityConfig | None = None
-    """The listener's own users, or None to use the server's users (LEAF-AUT-001)."""
+    """The users of the leaf node listener, or None if leaf nodes log in as the server's users (LEAF-AUT-001)."""
     account: str = ""
     """The account for incoming leaf nodes if no users are configured. An empty string means ``$G``."""
     auth_timeout: Nanos = 2 * SECOND

@@ -1,7 +1,7 @@
-"""The interface through which a broker opens its logs, and the implementation for a standalone server.
+"""The interface through which a broker opens its JetStream logs, and the implementation for a standalone server.
 
-``refjs.cluster`` provides the replicated implementation. The storage modules are imported only when a log is opened, so
-a server without JetStream never loads them.
+``refjs.cluster`` provides an implementation whose logs are replicated with Raft. The storage modules are imported only
+when a log is opened, so a server without JetStream never loads them.
 """
 
 # ruff: noqa: PLC0415 - the storage modules are imported lazily
@@ -54,23 +54,29 @@ class Logs(ABC):
         return Replica.restore(snapshot, profile)
 
     def gives_up(self, assignment: AssignStream) -> bool:
-        """Report lost stream data, and return whether other servers will restore the data and lead meanwhile."""
+        """Report that this server has lost some of a stream's data.
+
+        Return True if other servers will restore the lost data and lead the stream until the data is restored.
+        """
         return False
 
     def mark_unassigned(self, assignment: AssignStream) -> None:  # noqa: B027 - only standalone servers need the mark
-        """Mark a log that is being restored before its stream has been added to the metadata."""
+        """Mark the log of a stream that is being restored from a backup and is not yet in the JetStream metadata."""
 
     def clear_unassigned(self, known: set[str]) -> None:  # noqa: B027 - only standalone servers need the mark
-        """Delete the logs of restores that a shutdown interrupted: marked logs whose groups are not in ``known``."""
+        """Delete the logs of streams whose restore was interrupted by a shutdown.
+
+        A log is deleted if ``mark_unassigned`` marked it and its group is not in ``known``.
+        """
 
     def has_kept(self, assignment: AssignStream) -> bool:
-        """Return whether the disk holds a replica that this server received in an earlier assignment revision."""
+        """Return whether this server's disk still holds a replica of the stream from an earlier stream assignment."""
         return False
 
     def drop_deleted(self, known: set[str]) -> None:  # noqa: B027 - a standalone server misses no deletion
         """Delete the logs of streams that were deleted while this server was down.
 
-        ``known`` contains the groups in the latest metadata snapshot.
+        ``known`` contains the names of the Raft groups in the latest metadata snapshot.
         """
 
     @abstractmethod
@@ -83,8 +89,8 @@ class Logs(ABC):
     ) -> list[str] | ApiError:
         """Choose the servers for a stream, or return an error if too few servers are suitable.
 
-        Servers in ``keep`` are preferred, and servers in ``without`` are excluded. The chosen servers will hold the
-        stream together with the servers in ``beside``.
+        Servers in ``keep`` are preferred, and servers in ``without`` are excluded. ``beside`` lists the servers that
+        will hold the stream in addition to the chosen servers.
         """
 
     @abstractmethod
@@ -93,15 +99,15 @@ class Logs(ABC):
 
     @abstractmethod
     def follow(self, assignment: AssignStream) -> None:
-        """Start changing a local stream's group to the members in its new ``assignment``."""
+        """Start changing the membership of a local stream's Raft group to match the stream's new ``assignment``."""
 
     @abstractmethod
     def keeps(self, assignment: AssignStream, adopted: int | None = None) -> bool:
         """Return whether this server holds a replica of the stream.
 
-        The result is also True if the stream's log shows that ``assignment`` is out of date, because the log has
-        ``adopted`` a later revision or was created in a later revision. A server that has no log for the stream cannot
-        detect an outdated assignment.
+        This method also returns True if the stream's log shows that ``assignment`` is out of date. A stream assignment
+        is out of date if the stream's log was created in, or has ``adopted``, a later revision of the assignment. A
+        server that has no log for the stream cannot detect an outdated assignment.
         """
 
     @abstractmethod
@@ -109,10 +115,13 @@ class Logs(ABC):
         """Return and clear the queued lines for the server log."""
 
     def flush(self) -> None:  # noqa: B027 - most logs write immediately
-        """Write the buffered entries, which must happen before clients receive responses. May raise ``DiskError``."""
+        """Write the buffered log entries to disk, which must happen before clients receive responses.
+
+        Raise ``DiskError`` if the write fails.
+        """
 
     def take_sync(self) -> bool:
-        """Return whether an fsync is needed before the regular interval, and clear the request."""
+        """Return whether the logs need an fsync before the next periodic fsync, and reset that flag."""
         return False
 
     def synced(self) -> None:  # noqa: B027 - by default, no work waits for an fsync
@@ -123,7 +132,10 @@ class Logs(ABC):
 
 
 def fault_of(error: Exception) -> str:
-    """Return the reason that clients see for a stream that cannot be opened. The server log has the details."""
+    """Return the error text that clients see for a stream that cannot be opened.
+
+    The full details of the error appear only in the server log.
+    """
     if isinstance(error, NotAllowed):
         return "its files may not be read and written"
     if isinstance(error, Unreadable):
@@ -132,15 +144,15 @@ def fault_of(error: Exception) -> str:
 
 
 _UNASSIGNED: Final = "unborn/"
-"""The directory of markers for logs whose streams are not in the metadata yet."""
+"""The directory of the marker files that identify streams whose restore has not yet completed."""
 
 
 @final
 class LocalLogs(Logs):
     """The logs of a standalone server, which keeps file streams on ``disk`` and memory streams in memory.
 
-    With ``sync_always``, ``flush`` makes all data that is about to be acknowledged durable, using one fsync for all
-    streams (CFG-JS-002).
+    If ``sync_always`` is set, ``flush`` fsyncs all data that is about to be acknowledged. A single fsync covers the
+    pending writes of all streams (CFG-JS-002).
     """
 
     gathers = True
@@ -160,10 +172,13 @@ class LocalLogs(Logs):
         """The logs that are waiting for an fsync, each with the files that can be deleted after the fsync."""
         self._unassigned: dict[str, str] = {}
         self._known: set[str] = set()
-        """The groups of the streams that existed at startup."""
+        """The log group names of the streams that existed at startup."""
         self._encrypted: Container[str] | None = None
         self._emptied: dict[str, str] = {}
-        """The names of existing streams whose files are missing, by group, kept until the loss has been logged."""
+        """The streams whose files are missing, as a map from log group name to stream name.
+
+        A stream stays in this map until the loss of its files has been reported in the server log.
+        """
 
     def open_meta(self) -> tuple[Log[MetaEntry], list[tuple[int, MetaEntry]]]:
         from refjs.replica.metadata_entries import AssignStream, MetadataCodec, read_assignments
@@ -226,7 +241,7 @@ class LocalLogs(Logs):
         for note in self._disk.list(_UNASSIGNED):
             with suppress(Unreadable):
                 group = self._disk.read(note).decode(errors="replace")
-                # A damaged marker is ignored, because its name could match the files of every stream.
+                # Ignore a damaged marker file, because a truncated group name could match the files of every stream.
                 if group not in known and _note_of(group) == note:
                     for name in self._disk.list(f"streams/{group}"):
                         self._disk.remove(name)
@@ -270,7 +285,8 @@ class LocalLogs(Logs):
 
     def synced(self) -> None:
         cleaning, self._cleaning = self._cleaning, []
-        # Delete only the files listed before the fsync, because a newer checkpoint may not be durable yet.
+        # Delete only the files that were already obsolete before the fsync began. A checkpoint that was written after
+        # the fsync began may not be durable yet.
         for log, unneeded in cleaning:
             log.clean(unneeded)
 

@@ -34,9 +34,10 @@ def may_be_traced(block: bytes) -> bool:
 
 
 def destination(block: bytes, of_account: str) -> Subject:
-    """Return the subject to which the trace is sent, or empty bytes if the headers request no trace.
+    """Return the subject to which a message's trace is sent, or empty bytes if the headers request no trace.
 
-    A message with a sampled ``traceparent`` header is traced to the account's destination, ``of_account``.
+    If a message has a sampled ``traceparent`` header, its trace goes to the account's trace destination,
+    ``of_account``.
     """
     found = (headers.get(block, DEST) or b"").strip()
     if found:
@@ -70,7 +71,10 @@ class MessageTrace:
         self.target = target
         self.only = (headers.get(block, ONLY) or b"").lower() in _YES
         self.hidden = 0
-        """The number of account boundaries crossed. Events are not recorded while the count is nonzero."""
+        """The number of account boundaries that the traced message has crossed into accounts hidden from the trace.
+
+        No trace events are recorded while the message is in a hidden account.
+        """
         self._account = ""
         self._block = block
         self._size = size
@@ -111,7 +115,10 @@ class MessageTrace:
         self._add(2, members)
 
     def egress(self, cid: int, name: str, account: str, subscription: Subscription) -> None:
-        """Record delivery to a client. The event includes the account only if it differs from the publisher's."""
+        """Record in the trace that the message was delivered to a client.
+
+        The trace event names the subscriber's account only if it differs from the publisher's account.
+        """
         pattern, queue = subscription.subject, subscription.queue
         members = self._event("eg")
         self._client(members, cid, name)
@@ -122,7 +129,7 @@ class MessageTrace:
         self._add(3, members)
 
     def note_outcome(self, stream: str, subject: Subject, outcome: GroupOutcome) -> None:
-        """Record the ``outcome`` of storing the message, if the outcome is known while the message is being routed."""
+        """Record in the trace whether a stream stored the message, if the result is known during routing."""
         from refjs.stream.entries import Refused, Skipped  # noqa: PLC0415 - needed only with JetStream
 
         error = outcome.error.text if isinstance(outcome, Refused) else ""

@@ -21,7 +21,7 @@ class BrokerOptions:
 
     server_name: str = "refjs"
     server_id: str = ""
-    """The 56-character server ID in INFO (PRO-INF-002). If the ID is empty, the server name is used."""
+    """The 56-character server ID in INFO, or an empty string to use the server name as the ID (PRO-INF-002)."""
     xkey: str = ""
     """The public encryption key (xkey) that the server advertises in INFO (PRO-AUT-006)."""
     host: str = "0.0.0.0"  # noqa: S104 - nats-server advertises this address by default
@@ -55,9 +55,12 @@ class BrokerOptions:
     sync_always: bool = False
     """Whether the server fsyncs data before acknowledging it (CFG-JS-002)."""
     passwords_outside: bool = False
-    """Whether password hashes are checked outside the turn, by a ``CheckPassword`` effect (docs/decisions/0014)."""
+    """Whether the embedding application checks password hashes, through ``CheckPassword`` (docs/decisions/0014)."""
     in_parts: bool = False
-    """The former name of ``incremental``. Setting either field enables incremental mode."""
+    """The former name of the ``incremental`` option.
+
+    Setting either ``in_parts`` or ``incremental`` enables incremental mode.
+    """
     bounds: JetStreamBounds = field(default_factory=JetStreamBounds)
     """The server-wide JetStream resource limits (CFG-JS-002)."""
     security: SecurityConfig = field(default_factory=SecurityConfig)
@@ -65,4 +68,4 @@ class BrokerOptions:
     """The authentication settings for WebSocket clients, or None to use ``security`` (CFG-WS-005)."""
     leaf: LeafOptions = field(default_factory=LeafOptions)
     incremental: bool = False
-    """Whether large work is split into steps, so that other clients are served in between (docs/decisions/0030)."""
+    """Whether long operations are split into batches, with other clients served in between (docs/decisions/0030)."""

@@ -1,6 +1,6 @@
 """The interface through which monitoring reads process information, which the sans-IO core cannot access.
 
-Without a real process, the values describe a newly started server on a single-core machine.
+If a broker does not run in a server process, monitoring describes a newly started server on a single-core machine.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class ServerFacts:
     max_storage: int = 0
     store_dir: str = ""
     compress_ok: bool = False
-    """Whether JetStream was configured in a file, which is the only meaning of this flag in nats-server."""
+    """The ``compress_ok`` monitoring field, which nats-server sets whenever JetStream is configured in a file."""
     blocks: tuple[tuple[str, str], ...] = ()
     """The configured ``cluster``, ``leaf`` and ``websocket`` blocks of ``/varz``, as pairs of name and JSON."""
 

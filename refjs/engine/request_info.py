@@ -16,14 +16,15 @@ _LINE: Final = b"\r\nNats-Request-Info:"
 
 @final
 class RequestInfo:
-    """The details of a requester, limited to those that the request's service imports share."""
+    """The details about a requesting client that service imports pass on to the exporting account."""
 
     __slots__ = ("_connection", "_importer", "_includes_server", "_server", "_shared", "account")
 
     def __init__(self, origin: Client | None, importer: str, server: str, *, share: bool) -> None:
-        """Describe a request at its first import, in the account ``importer`` on the server named ``server``.
+        """Describe a request as it enters its first service import.
 
-        ``origin`` is None if the request did not come from a client.
+        ``importer`` is the requesting account, and ``server`` is the name of this server. ``origin`` is None if the
+        request did not come from a client.
         """
         self._connection = origin if isinstance(origin, Connection) else None
         self.account = importer
@@ -34,7 +35,7 @@ class RequestInfo:
         self._includes_server = share
 
     def through(self, importer: str, *, share: bool) -> RequestInfo:
-        """Return a copy for a request that has passed through another import, in the account ``importer``."""
+        """Return a copy of the requester's details for a request that the account ``importer`` forwards again."""
         further = RequestInfo(self._connection, self.account, self._server, share=self._shared)
         further._importer = importer
         further._includes_server = self._includes_server or share

@@ -1,16 +1,18 @@
 """Routing of published messages to clients, internal services and other servers.
 
-Each message follows the ``Route`` that its account has for the message's target subject. If the route includes queue
-groups or other servers, a ``Distribution`` delivers the message. If all receivers are plain local subscriptions,
-``Router.publish`` delivers the message directly.
+For each message, the publisher's account provides a ``Route`` that lists the receivers of the message's subject. If a
+message's receivers include queue groups or other servers, a ``Distribution`` object delivers the message. If all
+receivers are local subscriptions outside queue groups, ``Router.publish`` delivers the message directly.
 
-The server publishes its own messages through ``post``. Posted messages are delivered in order after the current
-operation, so no service is called while another service is in the middle of its work.
+The server queues its own messages with ``Router.post``. The server's queued messages are delivered in order after the
+current client operation. Queueing ensures that no internal service is called while another service is in the middle of
+its work.
 
-**Deferred proposals.** Every log entry has a fixed cost in memory, on disk and especially in replication. A stream
-therefore combines consecutive plain messages into one entry, and a consumer does the same with plain acknowledgements.
-A stream or consumer can ``defer`` its proposal to collect such a batch. To keep the delay unobservable, the router
-submits the proposal before another service receives a message and before any posted message is delivered.
+**Deferred proposals.** Every log entry has a fixed cost in memory, on disk and especially in replication. To reduce the
+per-entry cost, a stream combines consecutive plain messages into one log entry. A consumer likewise combines
+consecutive plain acknowledgements into one log entry. A stream or consumer calls ``defer`` to delay proposing a log
+entry while it collects a batch. The router submits a deferred proposal before another service receives a message and
+before the server sends any queued message. Clients therefore cannot observe that a proposal was deferred.
 """
 
 from __future__ import annotations
@@ -37,7 +39,10 @@ _Post: TypeAlias = "tuple[Account, Message]"
 
 @final
 class RouteTo:
-    """A message in ``account`` for the subscribers on the server ``peer``, including the groups in ``queues``."""
+    """A message to forward to the cluster server ``peer``, for the subscribers in ``account``.
+
+    ``queues`` lists the queue groups to which the other server must deliver the message.
+    """
 
     __slots__ = ("account", "message", "peer", "queues")
 
@@ -52,8 +57,8 @@ class RouteTo:
 class Distribution:
     """The delivery of one message to every plain subscription on a route and to one member of each queue group.
 
-    A queue member on a leaf node connection receives the message only if no other member accepts it (LEAF-MSG-002). If
-    the message came from another server, set ``link`` or ``from_peer`` before calling ``run``.
+    A queue group member on a leaf node receives the message only if no member in this cluster accepts it
+    (LEAF-MSG-002). If the message came from another server, set ``link`` or ``from_peer`` before calling ``run``.
     """
 
     __slots__ = ("_account", "_links", "_message", "_peers", "_router", "from_peer", "link", "queues")
@@ -132,10 +137,10 @@ class Distribution:
 
 @final
 class Router:
-    """Delivers messages, and tracks which connections have output to write in the current turn."""
+    """Delivers messages, and tracks which connections have pending output."""
 
     def __init__(self, rng: Rng, write_logs: Callable[[], None]) -> None:
-        """Create a router that calls ``write_logs`` to store the turn's changes before it delivers posted messages."""
+        """Create a router that calls ``write_logs`` before sending any of the server's own messages."""
         self.connections: dict[ConnId, Connection] = {}
         self.dirty: list[Connection] = []
         self.routed: list[RouteTo] = []
@@ -145,13 +150,13 @@ class Router:
         """The messages that the next call to ``deliver_posts`` will publish."""
         self._write_logs = write_logs
         self.deferred: Callable[[], None] | None = None
-        """The callback that submits a service's deferred proposal, if a proposal is pending."""
+        """The callback that proposes the log entry that a stream or consumer is still batching, or None."""
         self.requester: RequestInfo | None = None
         """The requester's details if the current message came through a service import (PRO-ACC-003)."""
         self.trace: MessageTrace | None = None
         """The trace of the current message if the message is being traced (PRO-TRC-001)."""
         self.speaker: Connection | None = None
-        """The client whose operations are being processed, if any. Services use it to identify the requester."""
+        """The client whose operations are being processed, which internal services use to identify the requester."""
 
     # -- internal publishing --------------------------------------------------------------------------------------
 
@@ -164,9 +169,9 @@ class Router:
         self.posts.append((account, message))
 
     def deliver_posts(self) -> None:
-        """Deliver all posted messages, including messages that are posted during delivery.
+        """Deliver all messages that the server has queued, including messages that are queued during delivery.
 
-        The logs are written first, so a message never reports a change that has not been written.
+        The JetStream logs are written before delivery, so a message never reports a change that has not been written.
         """
         if self.deferred is not None:
             self.propose_deferred()
@@ -179,16 +184,19 @@ class Router:
                 self.propose_deferred()
 
     def drop_posts(self) -> None:
-        """Discard all posted messages without delivering them."""
+        """Discard all messages that the server has queued, without delivering them."""
         self.posts.clear()
 
     def defer(self, propose: Callable[[], None]) -> None:
-        """Defer a proposal by storing the callback ``propose``. Any earlier deferred proposal is submitted first."""
+        """Store the callback ``propose``, so that a log entry can be proposed later as part of a batch.
+
+        If another log entry has already been deferred, that entry is proposed first.
+        """
         self.propose_deferred()
         self.deferred = propose
 
     def propose_deferred(self) -> None:
-        """Submit the deferred proposal, if there is one."""
+        """Propose the log entry that a stream or consumer has deferred, if there is one."""
         propose, self.deferred = self.deferred, None
         if propose is not None:
             propose()
@@ -201,7 +209,7 @@ class Router:
         if route.spreads:
             received = Distribution(self, account.name, message).run(route)
             return self.publish_cross_account(route, message) or received
-        # All receivers share the same end of the frame, so encode it once.
+        # The payload size and payload are the same in every subscriber's MSG frame, so encode them once.
         if len(route.plain) > 1 and not message.reply and not message.header_size:
             message.frame_end = encode.tail(b"", message.body)
         received = False
@@ -213,8 +221,8 @@ class Router:
     def publish_cross_account(self, route: Route, message: Message) -> bool:
         """Deliver a message to the receivers in other accounts. Return whether any receiver got the message.
 
-        A request from another account goes only to the service and is not forwarded through stream exports
-        (PRO-ACC-016).
+        A request that arrived through a service import goes only to the service and is not forwarded through stream
+        exports (PRO-ACC-016).
         """
         cross_account = route.cross_account
         if cross_account is None:
@@ -235,7 +243,10 @@ class Router:
         return received
 
     def _publish_in(self, receivers: AccountReceivers, message: Message) -> bool:
-        """Deliver a message to the receivers in another account. A trace records only that the message was exported."""
+        """Deliver a message to the receivers in another account.
+
+        A message trace records that the message was exported, but not who received it in the other account.
+        """
         message = message.sent_to(receivers.subject)
         trace, route = self.trace, receivers.route
         if trace is None:
@@ -265,7 +276,10 @@ class Router:
         distribution.run(route)
 
     def in_turn(self, members: list[Subscription]) -> list[Subscription]:
-        """Return a queue group's members, rotated so that a weighted random choice comes first."""
+        """Return a queue group's members in the order in which to try them for delivery.
+
+        The first member is chosen at random, in proportion to the number of subscribers that it represents.
+        """
         if len(members) <= 1:
             return members
         chosen = self._rng.below(sum([member.weight for member in members]))
@@ -276,7 +290,10 @@ class Router:
         return members
 
     def _shuffled(self, parts: list[AccountReceivers]) -> list[AccountReceivers]:
-        """Return a queue group's receivers per account, with a random account first, weighted by member count."""
+        """Return the accounts that share a queue group, in the order in which to try them for delivery.
+
+        The first account is chosen at random, in proportion to its number of queue group members.
+        """
         chosen = self._rng.below(sum(receivers.route.size() for receivers in parts))
         for index, receivers in enumerate(parts):
             chosen -= receivers.route.size()

@@ -1,8 +1,9 @@
 """Random values that an attacker must not be able to guess: nonces, reply inboxes and single-use keys.
 
-A real server gets these values from the operating system through its ``Crypto`` provider. Knowing earlier values or the
-server's random seed therefore does not help an attacker. A broker without a ``Crypto`` provider (in memory, in virtual
-time or in the simulator) uses its seeded generator so that runs are reproducible. Such a broker must not be exposed to
+A real server gets its secret random values from the operating system through its ``Crypto`` provider. An attacker
+cannot predict a real server's secrets from earlier secrets or from the server's random seed. A broker that runs in
+memory, in virtual time or in the simulator has no ``Crypto`` provider. A broker without a ``Crypto`` provider uses its
+seeded random generator, so that runs are reproducible. A broker without a ``Crypto`` provider must not be exposed to
 untrusted clients.
 """
 
@@ -19,9 +20,9 @@ _NONCE_SIZE: Final = 15
 """The length of a nonce in base64 characters, without padding."""
 
 _WORD: Final = 8
-"""The number of bytes that the seeded generator produces per call.
+"""The number of bytes that the seeded random generator produces per call.
 
-Token generation also requests this many extra random bytes to make modulo bias negligible.
+Generating a subject token also uses eight extra random bytes to make modulo bias negligible.
 """
 
 

@@ -1,7 +1,8 @@
 """Server-wide JetStream limits, which apply across all accounts and to individual requests (CFG-JS-002).
 
-Each stream's ``max_bytes`` is reserved against the server's limit, regardless of the account's own limits. Account
-limits are compared with the server's limits only at startup. If no limit is configured, the machine's capacity applies.
+Each stream's ``max_bytes`` is reserved against the server's storage limit, regardless of the account's own limits.
+Account limits are compared with the server's limits only at startup. If no storage limit is configured, the machine's
+available memory or disk space is the limit.
 """
 
 from __future__ import annotations
@@ -20,7 +21,7 @@ from refjs.types.units import Nanos
 @final
 @dataclass(frozen=True, slots=True)
 class BatchLimits:
-    """The limits for atomic batches and fast-ingest batches. A value of 0 or less selects the default."""
+    """The limits for atomic batches and fast-ingest batches. A limit of 0 or less selects the default limit."""
 
     per_stream: int = 0
     total: int = 0
@@ -31,7 +32,7 @@ class BatchLimits:
 
 
 DEFAULT_BATCH_LIMITS: Final = BatchLimits()
-"""The batch limits of a configuration that sets none."""
+"""The batch limits that apply if the configuration does not set any."""
 
 
 def bound(configured: int, default: int) -> int:
@@ -44,7 +45,7 @@ REQUEST_QUEUE_LIMIT: Final = 10_000
 _KINDS: Final = tuple(StorageKind)
 _EVER: Final = 1 << 62
 _STEPS: Final = 64
-"""Usage is measured again each time that 1/64 of a storage limit has been consumed."""
+"""The number of times that storage usage is measured while a store fills from empty to its limit."""
 
 
 @final
@@ -52,8 +53,9 @@ _STEPS: Final = 64
 class JetStreamBounds:
     """The server's JetStream limits, in bytes and nanoseconds.
 
-    An unlimited store size is ``NO_LIMIT``, and any other unset limit is 0. ``own_memory`` and ``own_storage`` are the
-    machine's available capacity, which applies if ``max_memory`` or ``max_storage`` is not set.
+    ``NO_LIMIT`` means that a store size is unlimited. Limits other than store sizes are 0 if they are not set.
+    ``own_memory`` and ``own_storage`` hold the machine's available capacity, which is the limit if ``max_memory`` or
+    ``max_storage`` is not set.
     """
 
     max_memory: int = NO_LIMIT
@@ -71,7 +73,7 @@ class JetStreamBounds:
 
 
 class Member(Protocol):
-    """The interface of an account's quota that the server quota uses."""
+    """The methods that the server-wide quota calls on each account's quota."""
 
     def reserved(self, storage: StorageKind, without: str) -> int:
         """Return the bytes reserved by the account's streams, excluding the stream named ``without``."""
@@ -88,9 +90,9 @@ class ServerQuota:
     """Enforces one server's JetStream limits across the quotas of all JetStream-enabled accounts."""
 
     def __init__(self, bounds: JetStreamBounds, *, is_placing: bool = True) -> None:
-        """Start with no accounts.
+        """Create a server-wide quota that has no accounts yet.
 
-        ``is_placing`` is False in a cluster, because stream placement checks for free space instead of this quota.
+        ``is_placing`` is False in a cluster, where free space is checked when servers are chosen for a stream.
         """
         self.bounds = bounds
         self._is_placing = is_placing
@@ -99,7 +101,7 @@ class ServerQuota:
         self._unmeasured = 0
         """The number of bytes that may be stored before usage is next compared with the machine's capacity."""
         self.is_bounded = True
-        """Whether the machine's capacity was limited at the last check."""
+        """Whether the last capacity check found any limit on the server's memory or storage."""
 
     def join(self, member: Member) -> None:
         """Add an account's quota to the server-wide totals."""
@@ -115,7 +117,10 @@ class ServerQuota:
         return self.bounds.max_memory > NO_LIMIT or self.bounds.max_storage > NO_LIMIT
 
     def check_reserved(self, member: Member, config: StreamConfig) -> ApiError | None:
-        """Return an error if the stream's ``max_bytes`` cannot be reserved. An unlimited stream needs one byte."""
+        """Return an error if the server does not have enough space left to reserve a stream's ``max_bytes``.
+
+        A stream without ``max_bytes`` can be created if at least one byte is unreserved.
+        """
         limit = self._promised_at_most(config.storage)
         if limit == NO_LIMIT or not self._is_placing:
             return None
@@ -127,7 +132,10 @@ class ServerQuota:
         return table.MEMORY_RESOURCES_EXCEEDED if in_memory else table.STORAGE_RESOURCES_EXCEEDED
 
     def free_space(self, kept: list[StreamConfig]) -> dict[StorageKind, int]:
-        """Return the unreserved space for each storage type, or ``NO_LIMIT``, given the local streams in ``kept``."""
+        """Return the number of bytes of each storage type that the streams in ``kept`` leave unreserved.
+
+        The result is ``NO_LIMIT`` for a storage type that has no limit.
+        """
         promised = dict.fromkeys(_KINDS, 0)
         for config in kept:
             promised[config.storage] += max(config.max_bytes, 0)
@@ -135,10 +143,10 @@ class ServerQuota:
         return {kind: bound if bound == NO_LIMIT else max(0, bound - promised[kind]) for kind, bound in bounds.items()}
 
     def is_exhausted(self, storage: StorageKind, size: int) -> bool:
-        """Return whether usage already exceeds the limit, before ``size`` more bytes are stored.
+        """Return whether the server already exceeds its storage limit, without counting the ``size`` new bytes.
 
-        Usage is measured again only after a fraction of the limit has been consumed, so the cost per message does not
-        depend on the number of streams.
+        Storage usage is measured again only after a fraction of the limit has been consumed, so the cost per message
+        does not depend on the number of streams.
         """
         limit = self._limit(storage)
         if limit == NO_LIMIT:
@@ -150,12 +158,12 @@ class ServerQuota:
         return free_space < 0
 
     def is_due(self, size: int) -> bool:
-        """Count about ``size`` new bytes, and return whether the periodic call to ``is_exhausted`` is due."""
+        """Count about ``size`` newly stored bytes, and return whether storage usage should be measured again."""
         self._unmeasured -= size
         return self._unmeasured < 0
 
     def _fills_machine(self, storage: StorageKind) -> bool:
-        """Return whether usage exceeds the machine's capacity, and schedule the next check."""
+        """Return whether storage usage exceeds the machine's capacity, and decide when to measure usage again."""
         left = {kind: self._promised_at_most(kind) - self._used(kind) for kind in self._bounded()}
         self.is_bounded = bool(left)
         for member in self._members:
@@ -169,12 +177,16 @@ class ServerQuota:
         return [kind for kind in _KINDS if self._promised_at_most(kind) != NO_LIMIT]
 
     def has_room(self, storage: StorageKind, size: int) -> bool:
-        """Return whether ``size`` more bytes fit within the limit."""
+        """Return whether ``size`` more bytes fit within the server's storage limit."""
         limit = self._promised_at_most(storage)
         return limit == NO_LIMIT or self._used(storage) + size <= limit
 
     def check_window(self, config: StreamConfig, asked: Nanos) -> ApiError | None:
-        """Cap a default duplicate window at the server's limit. Return an error if the window ``asked`` exceeds it."""
+        """Apply the server's limit on the duplicate window to a stream configuration.
+
+        Return an error if the requested duplicate window ``asked`` exceeds the server's limit. A default duplicate
+        window that exceeds the server's limit is reduced to that limit.
+        """
         limit = self.bounds.duplicate_window
         if not 0 < limit < config.duplicate_window:
             return None

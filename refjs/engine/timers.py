@@ -1,8 +1,8 @@
 """Timers, implemented as a heap of deadlines.
 
-Each timer has at most one live entry in the heap. If a deadline is postponed, the entry stays in place and is moved
-only when it reaches the top of the heap. This lazy update is cheap because most deadlines are postponed repeatedly and
-never reached.
+Each timer has at most one live entry in the heap. If a timer's deadline is postponed, its heap entry stays in place and
+is moved only when it reaches the top of the heap. Updating heap entries lazily saves work, because most deadlines are
+postponed repeatedly and never reached.
 """
 
 from __future__ import annotations
@@ -14,9 +14,9 @@ from typing import Final, final
 from refjs.types.units import Nanos
 
 FAR: Final[Nanos] = (1 << 62) - 1
-"""A time in the year 2116. A deadline at or after this time never fires."""
+"""A timestamp in the year 2116 that stands for "never". A timer never fires if its deadline is ``FAR`` or later."""
 _SHORT: Final = 16
-"""The heap size below which stale entries are never swept."""
+"""The minimum size that the timer heap must reach before stale entries are removed."""
 
 
 @final
@@ -33,9 +33,9 @@ class Timer:
         self.order = 0
         """A sequence number that orders timers by when their deadlines were set."""
         self.heap_order = 0
-        """The sequence number of the timer's live heap entry, or 0 if it has none.
+        """The sequence number of the timer's live heap entry, or 0 if the timer is not in the heap.
 
-        ``heap_deadline`` is the entry's key.
+        ``heap_deadline`` is the deadline by which the timer's heap entry is sorted.
         """
         self.heap_deadline: Nanos = 0
 
@@ -47,17 +47,23 @@ class Timers:
     def __init__(self) -> None:
         self._heap: list[tuple[Nanos, int, Timer]] = []
         self.quiet_until = FAR
-        """A lower bound on the earliest deadline. No timer fires before this time."""
+        """A lower bound on the earliest deadline of any timer."""
         self._is_sure = True
-        """Whether ``quiet_until`` is exactly the earliest deadline, which is read more often than it changes."""
+        """Whether ``quiet_until`` is exactly the earliest timer deadline rather than only a lower bound.
+
+        The earliest deadline is cached because it is read more often than it changes.
+        """
         self._count = 0
         self._dropped = 0
-        """The number of timers dropped since the last sweep of the heap."""
+        """The number of timers that were permanently cancelled since stale heap entries were last removed."""
         self._longest = _SHORT
-        """The heap size that triggers the next sweep."""
+        """The size of the timer heap at which stale entries are next removed."""
 
     def set(self, timer: Timer, deadline: Nanos | None) -> None:
-        """Set the deadline of ``timer``, or clear it if ``deadline`` is None. A dropped timer is not affected."""
+        """Set the deadline of ``timer``, or clear the deadline if ``deadline`` is None.
+
+        Setting a deadline has no effect on a timer that was permanently cancelled with ``drop``.
+        """
         if deadline == timer.deadline or timer.dropped:
             return
         timer.deadline = deadline
@@ -70,7 +76,10 @@ class Timers:
             self._push(timer, deadline)
 
     def drop(self, timer: Timer) -> None:
-        """Cancel a timer permanently and release its callback, which a distant deadline would keep in memory."""
+        """Cancel a timer permanently and release its callback.
+
+        If the callback were not released, the timer's heap entry would keep it in memory until the old deadline.
+        """
         self._doubt(timer)
         timer.deadline = None
         timer.on_timeout = _wake_nobody
@@ -80,7 +89,10 @@ class Timers:
             self._sweep()
 
     def _sweep(self) -> None:
-        """Remove stale heap entries. A stale entry with a distant deadline would keep its callback in memory."""
+        """Remove the stale entries from the timer heap.
+
+        A stale heap entry with a distant deadline would otherwise keep its timer's callback in memory for a long time.
+        """
         for _, _, timer in self._heap:
             if timer.deadline is None:
                 timer.heap_order = 0

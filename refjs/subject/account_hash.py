@@ -9,11 +9,11 @@ from typing import Final
 from refjs.types.rng import ALPHABET
 
 OWN: Final = "account-hash"
-"""The placeholder for the account whose configuration contains the subject."""
+"""The name of the placeholder that expands to the hash of the account being configured."""
 EXPORTER: Final = "account-hash-import"
-"""The placeholder for the exporting account of an import."""
+"""The name of the placeholder that expands to the hash of an import's exporting account."""
 REMOTE: Final = "account-hash-leaf-remote"
-"""The placeholder for the remote account of a leaf node link."""
+"""The name of the placeholder that expands to the hash of the remote account on a leaf node connection."""
 
 _HASHED: Final = 8
 _CALL: Final = re.compile(
@@ -22,7 +22,10 @@ _CALL: Final = re.compile(
 
 
 class AccountHashError(ValueError):
-    """A placeholder has arguments or is not available in this context. The message matches nats-server's."""
+    """An account hash placeholder has arguments or is used in a setting that does not support it.
+
+    The error message is the same as in nats-server.
+    """
 
 
 def short_hash(text: str) -> str:
@@ -33,9 +36,10 @@ def short_hash(text: str) -> str:
 
 
 def with_hashes(subject: str, accounts: Mapping[str, str]) -> str:
-    """Replace each placeholder in ``subject`` with an account hash. Raise ``AccountHashError`` on invalid use.
+    """Replace each account hash placeholder in ``subject`` with the hash of an account name.
 
-    ``accounts`` maps each placeholder that is allowed in this context to its account name.
+    ``accounts`` maps each allowed placeholder to an account name. Raise ``AccountHashError`` if a placeholder is not
+    allowed or has arguments.
     """
     return _CALL.sub(lambda found: _hash_for(found, accounts), subject) if "{{" in subject else subject
 

@@ -33,7 +33,7 @@ _INT64_MIN: Final = -(1 << 63)
 _UINT32: Final = (1 << 32) - 1
 _DIGITS_MAX: Final = 19
 
-_INDEX_AND_HOW: Final = 2  # The argument count of the two-argument functions.
+_INDEX_AND_HOW: Final = 2  # The argument count of mapping functions that take a wildcard index and a size or delimiter.
 
 _INTEGER: Final = re.compile(rb"[+-]?[0-9]+")
 _COMMA: Final = re.compile(rb",[\t\n\f\r ]*")
@@ -125,7 +125,8 @@ def _read_partition(arguments: list[bytes], positions: WildcardPositions) -> Par
 
 def _read_random(arguments: list[bytes], _positions: WildcardPositions) -> Part | Fault:
     if len(arguments) > 1:
-        return TOO_FEW  # nats-server reports too few arguments when there are too many [observed 2.15.1].
+        # If ``random`` has too many arguments, nats-server's error says that it has too few [observed 2.15.1].
+        return TOO_FEW
     bound = parse_integer(arguments[0].strip(b" "))
     if bound is None or bound > _INT32_MAX:
         return BAD_ARGUMENT
@@ -173,7 +174,7 @@ class _Function:
         self.reader = reader
 
 
-# The order matters. If a token contains two calls, the first matching entry in this table wins [observed 2.15.1].
+# If a token contains two mapping function calls, the function that is listed first here is used [observed 2.15.1].
 _FUNCTIONS: Final = (
     _Function(b"[wW]ildcard", _read_wildcard),
     _Function(b"[pP]artition", _read_partition),
@@ -199,7 +200,10 @@ class Call:
         self._arguments = arguments
 
     def resolve(self, positions: WildcardPositions) -> Part | Fault:
-        """Return the ``Part`` that evaluates this call for a source subject, or an error for invalid arguments."""
+        """Resolve this mapping function call against the wildcards of the source subject.
+
+        Return a ``Part`` that evaluates the call, or an error if the call's arguments are invalid.
+        """
         return self._function.reader(self._arguments, positions)
 
 

@@ -1,11 +1,11 @@
 """The reference definitions of subjects, wildcard patterns and subject matching.
 
-These functions are direct implementations of the subject rules and operate on bytes. ``subject.interest`` and
-``subject.index`` are faster implementations that are tested against these definitions.
+The functions in this module implement the subject rules directly and operate on bytes. ``subject.interest`` and
+``subject.index`` implement subject matching more efficiently and are tested against this module.
 
 A subject is a list of tokens joined by dots. The token ``*`` matches exactly one token, and a final ``>`` matches one
-or more tokens (PRO-SUB-001). Tokens such as ``a*`` and ``>x`` are not wildcards. The dot is the only byte with a
-special meaning (PRO-SUB-004).
+or more tokens (PRO-SUB-001). Tokens such as ``a*`` and ``>x`` are not wildcards. Apart from the wildcard tokens, the
+dot is the only byte with a special meaning in a subject (PRO-SUB-004).
 """
 
 from __future__ import annotations
@@ -18,7 +18,8 @@ DOT: Final = b"."
 ANY_TOKEN: Final = b"*"
 ANY_REST: Final = b">"
 
-# The wildcards as integers, because searching bytes for an integer is much faster than searching for a substring.
+# The byte values of the wildcard characters. Searching a bytes object for an integer is much faster than searching for
+# a substring.
 _STAR: Final = 42
 _ANGLE: Final = 62
 
@@ -44,7 +45,10 @@ def has_wildcards(subject: Subject) -> bool:
 
 
 def is_valid_pattern(subject: Subject) -> bool:
-    """Return whether ``subject`` is a valid subscription, with no empty token and ``>`` only last (PRO-SUB-002)."""
+    """Return whether ``subject`` is a valid subscription subject (PRO-SUB-002).
+
+    A valid subscription subject has no empty tokens and uses ``>`` only as its last token.
+    """
     parts = subject.split(DOT)
     return b"" not in parts and ANY_REST not in parts[:-1]
 
@@ -75,8 +79,8 @@ def is_publishable(subject: Subject) -> bool:
 def is_answered_by_server(subject: Subject) -> bool:
     """Return whether a server would treat a message on ``subject`` as a request, ack or reply (CON-CFG-020).
 
-    If a user could direct server output to such a subject, for example through ``deliver_subject``, the message would
-    carry the server's authority.
+    Users must not be able to direct server output to the server's own API subjects, for example through
+    ``deliver_subject``. A message that the server sent to its own API would be processed with the server's privileges.
     """
     parts = subject.split(DOT)
     if parts[0] != _JETSTREAM:

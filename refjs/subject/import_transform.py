@@ -1,8 +1,8 @@
-"""Subject transforms for imports, which must be reversible and so must use every wildcard (PRO-ACC-002).
+"""Subject transforms for imports, which must use every wildcard so that they are reversible (PRO-ACC-002).
 
-An import maps the exporter's ``subject`` to the importer's subject ``to``. Either side may write its wildcards as
-``*``, which are numbered from left to right. Either side may also refer to the other side's wildcards as ``$1`` or
-``{{wildcard(1)}}``.
+An import maps the exporter's ``subject`` to the importer's subject ``to``. Both subjects of an import may contain ``*``
+wildcards, which are numbered from left to right. Either subject of an import may refer to the other subject's wildcards
+as ``$1`` or ``{{wildcard(1)}}``.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from refjs.subject.transform import INVALID_DESTINATION, INVALID_SUBJECT, Transf
 from refjs.types.units import Subject
 
 _DIGITS_MAX: Final = 19
-"""The number of digits read from a wildcard index. An index of this length is always out of range."""
+"""The maximum number of digits that are parsed in a wildcard index. A 19-digit index is always out of range."""
 
 _REFERENCE: Final = re.compile(rb"\$([0-9]+)|\{\{[\t\n\f\r ]*[wW]ildcard[\t\n\f\r ]*\( *([0-9]+) *\)[\t\n\f\r ]*\}\}")
 
@@ -45,7 +45,7 @@ def parse_stream_import(subject: Subject, to: Subject) -> Transform | str:
         elif not isinstance(part, Literal | Rest):
             reason = "the only mapping function allowed for import transforms is {{Wildcard()}} in "
             return INVALID_DESTINATION + reason + token.decode("utf-8", "replace")
-    # This count misses a wildcard that is used twice in place of another.
+    # Counting wildcard references does not detect a destination that repeats one wildcard and omits another.
     if used < subject.split(b".").count(ANY_TOKEN):
         reason = "not using all of the token wildcard(s) in "
         return INVALID_DESTINATION + reason + to.decode("utf-8", "replace")
@@ -113,9 +113,10 @@ def imported_as(subject: Subject, to: Subject, prefix: Subject) -> Subject:
 
 
 def interest_there(subject: Subject, to: Subject, wanted: Subject) -> Subject:
-    """Translate an importer's subscription to ``wanted`` into the matching part of the exporter's ``subject``.
+    """Return the subject in the exporting account that corresponds to an importer's subscription to ``wanted``.
 
-    ``to`` is the importer's name for ``subject``. The patterns ``wanted`` and ``to`` must overlap.
+    The import maps the exporting account's ``subject`` to the importing account's subject ``to``. The patterns
+    ``wanted`` and ``to`` must overlap.
     """
     met = _meet(as_pattern(to).split(b"."), wanted.split(b"."))
     positions = to.split(b".")

@@ -19,7 +19,11 @@ V = TypeVar("V")
 
 @final
 class _Node:
-    """A trie node. ``leaves`` holds the subjects that end after one more token, and ``branches`` holds longer ones."""
+    """A node in the subject trie.
+
+    ``leaves`` holds the subjects that end one token below this node. ``branches`` holds the child nodes for longer
+    subjects.
+    """
 
     __slots__ = ("branches", "leaves")
 
@@ -38,7 +42,11 @@ class SubjectTree(Generic[V]):
         self.values: dict[Subject, V] = {}
         """The value of each subject. Callers must not modify this dict."""
         self.odd = 0
-        """The number of subjects that contain an empty token. Outside this index, such subjects match no pattern."""
+        """The number of stored subjects that contain an empty token.
+
+        Under the normal matching rules, which this index does not enforce, a subject with an empty token matches no
+        pattern.
+        """
         self._root = _Node()
 
     def __len__(self) -> int:
@@ -81,7 +89,10 @@ class SubjectTree(Generic[V]):
             del path[depth - 1].branches[parts[depth - 1]]
 
     def take_apart(self, count: int) -> int:
-        """Free about ``count`` subjects of a discarded tree, and return the unused part of ``count``."""
+        """Free about ``count`` subjects from a subject tree that is no longer in use.
+
+        If the tree becomes empty before the work budget ``count`` is used up, return the remaining budget.
+        """
         path = [self._root]
         while count > 0 and path:
             node = path[-1]
@@ -100,7 +111,10 @@ class SubjectTree(Generic[V]):
         return count
 
     def is_covered_by(self, pattern: Subject) -> bool:
-        """Return whether a quick check proves that all subjects match ``pattern``, which must end in ``>``."""
+        """Return True if every subject in the tree is known to match ``pattern``, which must end in ``>``.
+
+        This fast check may return False even if every subject matches.
+        """
         parts = pattern.split(DOT)
         if parts[-1] != ANY_REST or self.odd:
             return False

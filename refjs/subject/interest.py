@@ -1,14 +1,14 @@
 """The subscription index that the server consults for every published message.
 
-The index is a trie of pattern tokens with a result cache in front of it. A cached match costs one dict lookup,
-regardless of the number of patterns. The trie is traversed level by level without recursion, so a subject with a
-thousand tokens cannot overflow the stack.
+The subscription index is a trie of pattern tokens with a result cache in front of it. A cached match costs one dict
+lookup, regardless of the number of patterns. The trie is traversed level by level without recursion, so a subject with
+a thousand tokens cannot overflow the stack.
 
-The result cache has two generations. When the young generation reaches ``_CACHED_MAX`` references, it replaces the old
-generation. Frequently used subjects therefore stay cached, while single-use subjects such as inboxes are evicted.
-
-Adding or removing a literal subscription invalidates only that subject's cache entry, so short-lived inboxes do not
-disturb the cache. Adding or removing a wildcard subscription clears the whole cache.
+The result cache has a young generation and an old generation. When the young cache generation reaches the size
+``_CACHED_MAX``, it replaces the old generation. Frequently used subjects stay in the result cache, while single-use
+subjects such as inboxes are evicted. Adding or removing a literal subscription invalidates only that subject's cache
+entry, so short-lived inboxes do not disturb the cache. Adding or removing a wildcard subscription clears the whole
+cache.
 """
 
 from __future__ import annotations
@@ -20,7 +20,8 @@ from refjs.types.units import Subject
 
 T = TypeVar("T")
 
-_CACHED_MAX: Final = 1 << 14  # The capacity of one cache generation, counting results and their items.
+# The capacity of one cache generation. Each cached subject and each matching item counts as one.
+_CACHED_MAX: Final = 1 << 14
 
 
 @final
@@ -107,7 +108,10 @@ class Interest(Generic[T]):
     def __init__(self) -> None:
         self._root: _Node[T] = _Node()
         self._ends: dict[Subject, _Node[T]] = {}
-        """The final trie node of each pattern, cached because all servers in a cluster subscribe to the same patterns.
+        """The trie node at which each pattern ends.
+
+        Caching a pattern's node saves repeated trie traversals, since every server in a cluster subscribes to the same
+        patterns.
         """
         self._size = 0
         self._young: dict[Subject, tuple[T, ...]] = {}
@@ -118,7 +122,7 @@ class Interest(Generic[T]):
         return self._size
 
     def insert(self, pattern: Subject, item: T) -> None:
-        """Add ``item`` under ``pattern``. Adding an existing pair has no effect."""
+        """Add ``item`` under ``pattern``, unless the item is already stored under that pattern."""
         node = self._ends.get(pattern)
         if node is None:
             node = self._root
@@ -197,11 +201,12 @@ class Interest(Generic[T]):
         return found
 
     def find(self, literal: Subject) -> tuple[tuple[T, ...], int]:
-        """Match ``literal`` without using the cache, for callers that keep their own cache.
+        """Match the subject ``literal`` without using the cache, for callers that keep their own cache.
 
-        Return the matching items and a prefix length. Items under ``>`` patterns come first, followed by the items of
-        patterns that end at the last token of ``literal``. The prefix ends with a dot, and every valid literal with
-        that prefix has the same matches. A prefix length of 0 means that the result applies only to ``literal``.
+        Return the matching items and the length of a subject prefix under which the result can be cached. Items whose
+        pattern ends in ``>`` are listed before the items of other patterns. The subject prefix ends with a dot, and
+        every valid literal subject with that prefix matches the same items. A prefix length of 0 means that the result
+        applies only to ``literal``.
         """
         if not is_concrete(literal):
             return (), 0
@@ -228,7 +233,7 @@ class Interest(Generic[T]):
         return tuple(found), 0
 
     def ends_alike(self, literal: Subject) -> bool:
-        """Return whether ``find`` gives the same result regardless of the last token of ``literal``."""
+        """Return whether all subjects that differ from ``literal`` only in their last token match the same patterns."""
         level: list[_Node[T]] = [self._root]
         for token in literal.split(DOT)[:-1]:
             following = [node.literals[token] for node in level if token in node.literals]

@@ -125,7 +125,10 @@ Cutter: TypeAlias = Callable[[bytes, int], bytes]
 
 @final
 class Cut(Part):
-    """A mapping function that cuts a token at a byte count. An out-of-range count has no effect (STR-TRF-003)."""
+    """A mapping function that splits or truncates a subject token at a given number of bytes.
+
+    If the number of bytes is out of range, the token is left unchanged (STR-TRF-003).
+    """
 
     __slots__ = ("cutter", "position", "size")
 

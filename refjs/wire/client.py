@@ -91,7 +91,7 @@ ServerEvent: TypeAlias = MsgReceived | InfoReceived | PingReceived | PongReceive
 
 @final
 class ClientParser:
-    """Parses server output into events. The events do not depend on how the input is split into chunks."""
+    """Parses server output into events. The parsed events do not depend on how the input is split into chunks."""
 
     __slots__ = ("_rest", "_wanted")
 
@@ -100,7 +100,10 @@ class ClientParser:
         self._wanted = 0  # The number of buffered bytes needed to complete the current message.
 
     def feed(self, data: bytes) -> list[ServerEvent]:
-        """Return the events that ``data`` completes, in order. Raise ``ProtocolError`` on invalid input."""
+        """Parse the next chunk of server output, and return the complete events in order.
+
+        Raise ``ProtocolError`` if the server's output violates the NATS protocol.
+        """
         if self._rest or self._wanted:
             self._rest += data
             if len(self._rest) < self._wanted:

@@ -1,8 +1,8 @@
 """Parsing of the JSON options in a client's CONNECT (PRO-INF, PRO-CON).
 
-The JSON is parsed in the same way as in nats-server [observed 2.15.1]. Keys are case-insensitive, and the last
-duplicate key wins. A ``null`` value leaves an option unchanged. Unknown keys are ignored, but a known key with the
-wrong type is an error. Bytes that are not valid UTF-8 become replacement characters.
+The CONNECT options are parsed in the same way as in nats-server [observed 2.15.1]. JSON keys are case-insensitive, and
+if a key is repeated, its last value is used. A ``null`` value leaves an option unchanged. Unknown keys are ignored, but
+a value of the wrong type for a known key is an error. Bytes that are not valid UTF-8 become replacement characters.
 """
 
 from __future__ import annotations
@@ -19,7 +19,10 @@ _INT64: Final = 1 << 63
 
 @final
 class ConnectOptions:
-    """A client's CONNECT options. The defaults apply until the client sends CONNECT (PRO-CON-002, PRO-CON-003)."""
+    """A client's CONNECT options.
+
+    A connection uses the default options until the client sends CONNECT (PRO-CON-002, PRO-CON-003).
+    """
 
     __slots__ = (
         "account",
@@ -64,11 +67,11 @@ class ConnectOptions:
 
 
 def parse_connect(text: bytes, previous: ConnectOptions | None = None) -> ConnectOptions | None:
-    """Parse CONNECT options on top of the ``previous`` options.
+    """Parse CONNECT options, keeping the value from ``previous`` for each option that is omitted.
 
-    Return None if ``text`` is not a JSON object or a field has the wrong type (PRO-CON-005). In that case, the server
-    closes the connection without an error message. A repeated CONNECT changes only the options that it includes
-    (PRO-CON-009).
+    Return None if ``text`` is not a JSON object or a field has the wrong type (PRO-CON-005). If the CONNECT options are
+    invalid, the server closes the connection without an error message. A repeated CONNECT changes only the options that
+    it includes (PRO-CON-009).
     """
     given = _read_object(text)
     if given is None:

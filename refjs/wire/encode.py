@@ -13,7 +13,10 @@ CRLF: Final = b"\r\n"
 
 SIZE_LINES_KEPT: Final = 4096
 SIZE_LINES: Final = [b"%d\r\n" % size for size in range(SIZE_LINES_KEPT)]
-"""Precomputed ``size_line`` results for common sizes, because joining bytes is faster than formatting numbers."""
+"""The precomputed endings of MSG control lines for common payload sizes.
+
+Looking up a precomputed line ending is faster than formatting the payload size for each message.
+"""
 
 
 def info(record: bytes) -> bytes:

@@ -1,16 +1,16 @@
-r"""In-place reading and building of message header blocks (PRO-DLV-007, STR-PUB-005).
+r"""Functions that read and build message header blocks directly as bytes (PRO-DLV-007, STR-PUB-005).
 
 A header block consists of the line ``NATS/1.0[ <status>[ <text>]]``, any number of ``Name: value`` lines, and an empty
-line. Each line ends with CRLF. Publishers may send arbitrary bytes as a header block, and malformed blocks are not
-rejected.
+line. Each line of a header block ends with CRLF. Publishers may send arbitrary bytes as a header block, and malformed
+blocks are not rejected.
 
 Like nats-server, ``get`` treats the bytes between ``\r\n<name>:`` and the next CRLF, or the end of the block, as the
-header value [observed 2.15.1]. This rule has four consequences:
+header value [observed 2.15.1]. Looking up headers by substring search has four consequences:
 
-- The first line of the block is never a header.
-- A space before the name or before the colon hides the header.
+- The first line of a header block is never treated as a header.
+- A header is not found if there is a space before its name or before its colon.
 - A bare LF does not end a header value.
-- An empty line does not end the header block.
+- The search for a header continues past an empty line in the header block.
 """
 
 from __future__ import annotations

@@ -4,8 +4,8 @@ The leaf node protocol runs between an accepting server, which is usually the hu
 operations do not depend on how the input is split into chunks. The parser checks only the syntax, and the broker
 interprets the operations.
 
-Between calls, the parser buffers either a partial line of up to ``LINE_MAX`` bytes or a partial body of up to
-``max_payload`` bytes.
+Between calls to ``feed``, the parser buffers either a partial line of up to ``LINE_MAX`` bytes or a partial message
+body of up to ``max_payload`` bytes.
 """
 
 from __future__ import annotations
@@ -18,9 +18,10 @@ from refjs.wire.operations import Connect, Ignored, Ping, Pong, Violation
 from refjs.wire.parser import MAXIMUM_PAYLOAD, SILENT, UNKNOWN_OPERATION
 
 LINE_MAX: Final = 1 << 20
-"""The maximum line length in bytes. nats-server has no such limit for leaf nodes.
+"""The maximum length of a leaf node protocol line, in bytes.
 
-The longest legitimate lines contain credentials and are a few thousand bytes long.
+nats-server does not limit the line length on leaf node connections. The longest legitimate protocol lines contain
+credentials and are a few thousand bytes long.
 """
 
 NO_LINE_END: Final = "maximum control line exceeded"
@@ -96,9 +97,9 @@ LeafOperation: TypeAlias = (
     Connect | InfoGiven | InterestBegan | InterestEnded | LeafMessage | ErrorGiven | Ping | Pong | Ignored | Violation
 )
 
-# The fast path matches a typical LMSG line, which has an uppercase verb, single spaces, no queue groups and a CRLF. All
-# other input goes through ``_line``, which is a complete parser. The fast path may therefore decline any input, but
-# must parse correctly whatever it accepts.
+# The parser's fast path matches a typical LMSG line, which has an uppercase verb, single spaces, no queue groups and a
+# CRLF. Input that the fast path does not match goes to the general parser in ``_line``. The fast path is free to leave
+# any input to the general parser, but must correctly parse every line that it accepts.
 _match_message: Final = re.compile(rb"LMSG ([^ \t\r\n]+) (?:([^ \t\r\n|]+) )?([0-9]{1,9})\r\n").match
 
 _VERB: Final = re.compile(rb"(LS\+|LS-|LMSG|HMSG|INFO|CONNECT|PING|PONG|\+OK|-ERR)(?=[ \t{]|$)[ \t]*", re.IGNORECASE)
@@ -122,7 +123,7 @@ class LeafParser:
         self._missing = 0  # The number of bytes still needed for the current body, including its CRLF.
 
     def feed(self, data: bytes) -> list[LeafOperation]:
-        """Return the operations that ``data`` completes, in order."""
+        """Parse the next chunk of bytes from the remote server, and return the complete operations in order."""
         out: list[LeafOperation] = []
         position = 0
         if self._tail:

@@ -1,8 +1,8 @@
 """The JSON records of the leaf node handshake: the accepting server's INFO and the connecting server's CONNECT.
 
-The accepting server sends INFO twice (LEAF-CON-001, LEAF-CON-004). The first INFO opens the handshake. The second INFO
-follows a successful CONNECT and contains the account and its permissions. Fields that are empty, false or 0 are omitted
-from the JSON.
+The server that accepts a leaf node connection sends INFO twice (LEAF-CON-001, LEAF-CON-004). The first INFO starts the
+leaf node handshake. The second INFO follows a successful CONNECT and contains the leaf node's account and permissions.
+Fields that are empty, false or 0 are omitted from the JSON.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class SubjectList:
 
 @final
 class LeafInfo:
-    """The INFO record of a leaf node handshake. Each default is the value of an absent key."""
+    """The INFO record of a leaf node handshake. An attribute's default value stands for a missing JSON field."""
 
     __slots__ = (
         "account",
@@ -83,7 +83,10 @@ class LeafInfo:
         self.port = 0
         self.headers = True
         self.auth_required = True
-        """Whether CONNECT must be sent first, which is true even if no credentials are needed [observed 2.15.1]."""
+        """Whether the leaf node must send CONNECT before any other operation.
+
+        nats-server sets ``auth_required`` for leaf nodes even if no credentials are needed [observed 2.15.1].
+        """
         self.tls_required = False
         self.tls_verify = False
         self.max_payload = 0
@@ -94,7 +97,7 @@ class LeafInfo:
         self.domain = ""
         self.compression = ""
         self.account = ""
-        """The account on the accepting server. The field is empty until CONNECT has been accepted."""
+        """The leaf node's account on the accepting server, or an empty string until CONNECT has been accepted."""
         self.account_is_system = False
         self.api_level = 0
         self.imports: SubjectList | None = None
@@ -177,7 +180,10 @@ def _subjects(given: Record | None) -> SubjectList | None:
 
 @final
 class LeafConnect:
-    """A leaf node's CONNECT record. ``gateway`` and ``lang`` identify gateways and clients on the wrong port."""
+    """A leaf node's CONNECT record.
+
+    The ``gateway`` and ``lang`` fields reveal a gateway or client that connected to the leaf node port by mistake.
+    """
 
     __slots__ = (
         "cluster",

@@ -1,6 +1,7 @@
 """The parsed client operations that ``Parser.feed`` returns and the broker consumes.
 
-The operations are on the hot path, so they are plain final classes with explicit constructors (docs/decisions/0005).
+Client operations are created on the hot path, so they are plain final classes with explicit constructors, which are
+fast to instantiate (docs/decisions/0005).
 """
 
 from __future__ import annotations
@@ -73,8 +74,8 @@ class Ignored:
 class Violation:
     """A protocol violation, after which the server sends ``-ERR 'text'`` and closes the connection.
 
-    If ``text`` is empty, the server closes the connection without sending an error. A violation is always the last
-    operation that a parser returns.
+    If ``text`` is empty, the server closes the connection without sending an error. A parser returns no further
+    operations after a protocol violation.
     """
 
     __slots__ = ("connecting", "text")

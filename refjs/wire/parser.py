@@ -1,19 +1,19 @@
 """The sans-IO parser that converts a client's bytes to protocol operations (PRO-OPS-001..013).
 
 The parser checks the syntax of each operation and enforces the control line and payload limits, which protect the
-server's memory. The broker interprets the operations. The parsed operations do not depend on how the input is split
-into chunks.
+server's memory. The broker interprets the parsed operations. The parsed operations do not depend on how the input is
+split into chunks.
 
-``feed`` has a fast path for ordinary publishes. The fast path parses the control line with ``_read_line``, skips that
-step if the line repeats the previous one, and extracts the body with a single slice. All other input goes through
-``_control``, which is a complete parser. The fast path may therefore decline any input, but must parse correctly
-whatever it accepts.
+``feed`` has a fast path for ordinary publishes. The fast path parses the control line with ``_read_line``, unless the
+line is identical to the previous control line. The fast path then extracts the message body with a single slice. Input
+that the fast path does not handle goes to the general parser in ``_control``. The fast path is free to leave any input
+to the general parser, but must correctly parse every operation that it accepts.
 
-Between calls, the parser keeps at most one of the following:
+Between calls to ``feed``, the parser buffers at most one of the following:
 
 - A partial control line, limited to the verb plus ``max_control_line`` bytes.
 - A partial payload, limited to ``max_payload`` bytes.
-- An operation to emit once the ignored remainder of its line has arrived.
+- A parsed operation, such as PING, that is held back until the end of its line arrives.
 """
 
 from __future__ import annotations
@@ -45,15 +45,17 @@ _LF: Final = 10
 _H: Final = 72
 _CRLF: Final = b"\r\n"
 _BLANKS: Final = b" \t"
-_NO_LINE: Final = b"\n"  # A placeholder for the previous control line that matches no operation.
+# The value of the cached control line when nothing is cached. No valid operation starts with LF.
+_NO_LINE: Final = b"\n"
 _UNBOUNDED: Final = 1 << 62
-_SIZE_DIGITS_MAX: Final = 9  # A size with more digits is invalid, even if they are leading zeros [observed 2.15.1].
+# A message size with more than nine digits is invalid, even if it has leading zeros [observed 2.15.1].
+_SIZE_DIGITS_MAX: Final = 9
 
 # PUB and HPUB separate their arguments with spaces and tabs. SUB and UNSUB also accept CR and LF [observed 2.15.1].
 _PUB_SEPARATORS: Final = bytes.maketrans(b"\t", b" ")
 _SUB_SEPARATORS: Final = bytes.maketrans(b"\t\r\n", b"   ")
 _NO_BLANKS: Final = bytes.maketrans(b"\t\n", b"  ")
-"""A translation table that changes a control line only if the line contains a tab or an LF."""
+"""A ``bytes.translate`` table that is used to detect tabs and LFs in a control line."""
 
 _PUB: Final = 0
 _HPUB: Final = 1
@@ -80,8 +82,9 @@ class _Verb:
         self.blank = blank
 
 
-# The verbs are keyed by their first two letters, which are unique. The client parser rejects MSG and route operations
-# at their first letter, but rejects HMSG only at the end of its line (PRO-OPS-010).
+# The protocol verbs are keyed by their first two letters, which are unique. If a client sends MSG or a route operation,
+# the parser rejects the operation at its first letter. If a client sends HMSG, the parser reads to the end of the line
+# before rejecting the operation (PRO-OPS-010).
 _VERBS: Final[dict[bytes, _Verb]] = {
     b"PU": _Verb(b"PUB", _PUB, blank=True),
     b"HP": _Verb(b"HPUB", _HPUB, blank=True),
@@ -128,7 +131,8 @@ class Parser:
     def __init__(self, max_control_line: int = 4096, max_payload: int = 1 << 20) -> None:
         self.max_control_line = max_control_line
         self.max_payload = max_payload
-        self._options = ConnectOptions()  # HPUB is rejected unless these options enable headers (PRO-OPS-004).
+        # HPUB is rejected unless the client's CONNECT options enable headers (PRO-OPS-004).
+        self._options = ConnectOptions()
         self._out: list[Operation] = []
         self._closed = False
         self._tail = b""
@@ -142,7 +146,7 @@ class Parser:
         self._size = 0
 
     def feed(self, data: bytes) -> list[Operation]:
-        """Return the operations that ``data`` completes, in order."""
+        """Parse the next chunk of bytes from the client, and return the complete operations in order."""
         out: list[Operation] = []
         if self._closed:
             return out
@@ -257,7 +261,7 @@ class Parser:
             if options is None:
                 return Violation(SILENT, connecting=True)
             self._options = options
-            self._line = _NO_LINE  # The new options may disallow HPUB, so discard the cached control line.
+            self._line = _NO_LINE  # Discard the cached control line, because the new CONNECT options may forbid HPUB.
             return Connect(arguments)
         if kind == _INFO:
             return Ignored() if is_json_object(arguments) else Violation(SILENT)
@@ -312,7 +316,7 @@ class Parser:
         return line_end + 1
 
     def _keep(self, unfinished: bytes) -> int:
-        """Buffer a partial control line until the next call."""
+        """Buffer a partial control line until more bytes arrive."""
         self._tail = unfinished
         return _WAIT
 

@@ -1,7 +1,7 @@
 """Typed access to the fields of the JSON object in a protocol handshake.
 
-Keys are case-insensitive, and the last duplicate key wins. Unknown keys are ignored, and a ``null`` value is treated as
-absent (PRO-CON-005).
+JSON keys are case-insensitive, and if a key is repeated, its last value is used. Unknown keys are ignored, and a
+``null`` value is treated as absent (PRO-CON-005).
 """
 
 from __future__ import annotations

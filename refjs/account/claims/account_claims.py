@@ -38,7 +38,10 @@ class AccountLimitClaims:
     wildcard_exports: bool
     disallow_bearer: bool
     jetstream: JetStreamLimits | None
-    """The JetStream limits. None disables JetStream unless the account has tiered limits (PRO-AUT-010)."""
+    """The account's default JetStream limits, or None if the account JWT sets none.
+
+    JetStream is disabled for an account that has neither default limits nor per-tier limits (PRO-AUT-010).
+    """
     jetstream_tiers: tuple[tuple[str, JetStreamLimits], ...]
 
 
@@ -144,7 +147,7 @@ def _service_export(item: Fields, subject: str) -> ServiceExport:
 
 
 def _sampling(value: Json | None) -> int:
-    """Return the percentage of requests whose latency is reported, or 0 if the request headers decide."""
+    """Return the percentage of requests whose latency is tracked, or 0 if tracing headers select the requests."""
     if value is None or (value.kind == "string" and value.text.lower() == _HEADERS):
         return 0
     if value.kind != "string":
@@ -170,7 +173,10 @@ def read_imports(items: list[Fields]) -> Imports:
 
 
 def _stream_import(item: Fields) -> StreamImport:
-    """Parse a stream import. If ``local_subject`` is absent, the older ``to`` field is the local subject prefix."""
+    """Parse a stream import from an account JWT.
+
+    If a stream import has no ``local_subject`` field, the legacy ``to`` field gives the prefix for local subjects.
+    """
     return StreamImport(
         account=item.text("account"),
         subject=item.text("subject"),
@@ -182,9 +188,10 @@ def _stream_import(item: Fields) -> StreamImport:
 
 
 def _service_import(item: Fields) -> ServiceImport:
-    """Parse a service import.
+    """Parse a service import from an account JWT.
 
-    If ``local_subject`` is absent, ``to`` is the exporter's subject and ``subject`` is the importer's subject.
+    If a service import has no ``local_subject`` field, ``to`` is the exporter's subject and ``subject`` is the
+    importer's subject.
     """
     local, remote = item.text("local_subject"), item.text("subject")
     if not local:

@@ -14,7 +14,11 @@ from refjs.types.units import SECOND, Nanos
 def activated(
     importer: str, exporter: AccountClaims, wanted: StreamImport | ServiceImport, verify: Verify, now: Nanos
 ) -> bool:
-    """Return whether ``exporter`` exports the imported subject and, if required, has issued a valid token for it."""
+    """Return whether the exporting account authorizes an import.
+
+    The exporting account must export the imported subject. If the export is private, the import also needs a valid
+    activation token.
+    """
     exports = exporter.service_exports if isinstance(wanted, ServiceImport) else exporter.stream_exports
     subject = wanted.subject.encode()
     for export in exports:
@@ -55,7 +59,8 @@ def activations_end(claims: AccountClaims, verify: Verify) -> list[Nanos]:
     imports: list[StreamImport | ServiceImport] = [*claims.stream_imports, *claims.service_imports]
     for each in imports:
         if each.token:
-            # This cannot fail, because an account with an unreadable activation token has already been rejected.
+            # Parsing the activation token cannot fail here, because accounts with malformed tokens were rejected
+            # earlier.
             expires = read_activation(each.token, verify).claims.expires
             ends += [(expires + 1) * SECOND] if expires else []
     return ends

@@ -36,12 +36,12 @@ class Request:
     account: str
     user_nkey: str
     issued_at: int
-    """The issue time in seconds since the Unix epoch. ``expires`` uses the same unit."""
+    """The time at which the auth callout request was issued, in seconds since the Unix epoch, like ``expires``."""
     expires: int
     client: str
-    """The client's details as JSON.
+    """The details of the connecting client, as JSON.
 
-    ``options`` holds its CONNECT options, and ``tls`` holds its TLS session, if any.
+    ``options`` holds the client's CONNECT options, and ``tls`` describes the client's TLS session, if any.
     """
     options: str
     tls: str
@@ -107,7 +107,10 @@ class Response:
 
 
 def read_response(token: str, verify: Verify) -> Response:
-    """Parse the auth service's response. If it is invalid, raise ``ClaimsError`` with nats-server's log text."""
+    """Parse the auth service's response.
+
+    If the response is invalid, raise ``ClaimsError`` with the message that nats-server would log.
+    """
     try:
         claims = read_token(token, verify)
     except ClaimsError as error:

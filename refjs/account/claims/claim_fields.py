@@ -1,7 +1,7 @@
 """Typed access to the fields of a JSON object, used for parsing JWT claims.
 
-Field names are case-insensitive, and the last duplicate wins. A ``null`` field is treated as absent. Unknown fields are
-ignored. A field of the wrong type makes the whole object invalid.
+JSON field names are case-insensitive, and if a name is repeated, its last value is used. A ``null`` field is treated as
+absent. Unknown fields are ignored. A field of the wrong type makes the whole JSON object invalid.
 """
 
 from __future__ import annotations
@@ -100,7 +100,10 @@ class Fields:
         return [] if value is None else value.items
 
     def members(self, name: str) -> list[tuple[str, Json]]:
-        """Return the original keys and the values of an object field, or an empty list if the field is absent."""
+        """Return the key-value pairs of a nested JSON object, or an empty list if the field is absent.
+
+        The keys of the nested object keep their original case.
+        """
         value = self._take(name, "object")
         return [] if value is None else list(zip(value.keys, value.items, strict=True))
 

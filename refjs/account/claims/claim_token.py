@@ -1,7 +1,7 @@
 """Typed records for the claims in operator, account and user JWTs (PRO-AUT-004).
 
-Timestamps are in seconds since the Unix epoch, as in the JWT. All other values use the units of ``account.config``. A
-limit of ``NO_LIMIT`` means unlimited.
+Timestamps are in seconds since the Unix epoch, as in the JWT. As in ``account.config``, durations are in nanoseconds
+and sizes are in bytes. A limit of ``NO_LIMIT`` means unlimited.
 """
 
 from __future__ import annotations
@@ -57,11 +57,11 @@ class UserLimits:
     max_data: int = NO_LIMIT
     max_payload: int = NO_LIMIT
     sources: tuple[str, ...] = ()
-    """The CIDR networks from which the user may connect. An empty tuple allows any address."""
+    """The CIDR networks from which the user may connect. If no networks are listed, any address is allowed."""
     times: tuple[TimeRange, ...] = ()
-    """The times of day at which the user may be connected. An empty tuple allows any time."""
+    """The times of day at which the user may be connected. If no time ranges are listed, any time is allowed."""
     times_location: str = ""
-    """The IANA time zone of ``times``. An empty string means UTC."""
+    """The IANA time zone of the user's allowed connection times, or an empty string for UTC."""
     bearer: bool = False
     """Whether the JWT is a bearer token, which does not require the client to sign the nonce."""
     connection_types: tuple[str, ...] = ()
@@ -101,7 +101,10 @@ class AccountClaims:
     signing_keys: dict[str, UserLimits | None]
     """The keys that may sign user JWTs. A scoped signing key also sets the limits of its users."""
     revocations: dict[str, int]
-    """The revocation time for each user key (``*`` means all users). JWTs issued up to that time are revoked."""
+    """The revocation time for each user's public key, where the key ``*`` stands for all users.
+
+    A user JWT is revoked if it was issued at or before the user's revocation time.
+    """
     limits: AccountLimitClaims
     stream_exports: tuple[StreamExport, ...]
     service_exports: tuple[ServiceExport, ...]
@@ -131,7 +134,7 @@ class UserClaims:
 
     claims: Claims
     issuer_account: str
-    """The account's public key, set if one of the account's signing keys issued the JWT."""
+    """The public key of the user's account, if the user JWT was issued with one of that account's signing keys."""
     limits: UserLimits
 
     @property
@@ -174,7 +177,10 @@ def read_account(token: str, verify: Verify) -> AccountClaims:
 
 
 def unclaimed_account(name: str) -> AccountClaims:
-    """Return unlimited claims for an account that is known only by its public key, which may sign users."""
+    """Return placeholder claims with no limits for an account whose JWT has not been received.
+
+    The account's own key is the only key that may sign user JWTs for the placeholder account.
+    """
     limits = ",".join([f'"{limit}":-1' for limit in ("subs", "data", "payload", "imports", "exports", "conn", "leaf")])
     body = f'{{"type":"account","limits":{{{limits},"wildcards":true}}}}'
     fields = read_object(f'{{"sub":"{name}","nats":{body}}}'.encode())

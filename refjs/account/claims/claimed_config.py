@@ -14,13 +14,13 @@ NOTHING: Final = Permissions()
 """The permissions of a user whose JWT specifies no permissions."""
 
 _NO_DEFAULT: Final = JetStreamLimits(0, 0, 0, 0, 0, 0, 0)
-"""The default JetStream limits of an account that has only tiered limits."""
+"""The default JetStream limits of an account whose JWT sets limits only per replication tier."""
 
 _UNSET: Final = UserLimits(NOTHING, 0, 0, 0)
 
 
 def account_config(claims: AccountClaims) -> AccountConfig:
-    """Return the configuration of an account, including imports that have not been activated."""
+    """Convert an account's JWT claims to an account configuration, without checking that imports are authorized."""
     limits = claims.limits
     default = claims.default_permissions
     return AccountConfig(
@@ -44,7 +44,7 @@ def account_config(claims: AccountClaims) -> AccountConfig:
 
 
 def limits_of(user: UserClaims, account: AccountClaims) -> UserLimits:
-    """Return the user's limits, taken from its own JWT or from its signing key's template (PRO-AUT-014)."""
+    """Return a user's limits, from the user JWT or from the template of a scoped signing key (PRO-AUT-014)."""
     if not account.may_sign(user.claims.issuer):
         raise ClaimsError("User JWT issuer is not known")
     template = account.signing_keys.get(user.claims.issuer)

@@ -1,7 +1,7 @@
-"""Conversion of version 1 JWT claims, which tools generated until 2020, to version 2 (PRO-AUT-004).
+"""Conversion of JWT claims from the version 1 format, which was used until 2020, to version 2 (PRO-AUT-004).
 
-Version 1 stores the type, tags and issuer account at the top level instead of inside the ``nats`` object. Version 1
-users have no subscription or data limits. Version 1 accounts support neither JetStream nor subject mappings.
+A version 1 JWT stores the type, tags and issuer account at the top level instead of inside the ``nats`` object. Version
+1 user JWTs have no subscription or data limits. Version 1 account JWTs support neither JetStream nor subject mappings.
 """
 
 from __future__ import annotations

@@ -1,10 +1,11 @@
 """Encoding and decoding of JSON Web Tokens signed with nkeys (PRO-AUT-004).
 
 A JWT consists of three base64 parts joined by dots: a header that names the algorithm, the claims, and the issuer's
-Ed25519 signature. The claims identify the issuer. The signature covers the encoded header and claims, or only the
-claims in version 1.
+Ed25519 signature. The claims identify the issuer. In a version 2 JWT, the signature covers the encoded header and
+claims. In a version 1 JWT, the signature covers only the claims.
 
-The other modules of ``account.claims`` interpret the claims. The caller supplies the Ed25519 functions.
+The other modules of ``account.claims`` interpret the claims. The caller supplies the functions that create and verify
+Ed25519 signatures.
 """
 
 from __future__ import annotations
@@ -69,9 +70,10 @@ class Claims:
 
 
 def read_token(text: str, verify: Verify) -> Claims:
-    """Parse a JWT and verify its issuer's signature. Raise ``ClaimsError`` if either step fails.
+    """Parse a JWT and verify its issuer's signature.
 
-    The caller must check that the issuer is trusted and that the JWT is within its validity period.
+    Raise ``ClaimsError`` if the JWT is malformed or its signature is invalid. The caller must check that the issuer is
+    trusted and that the JWT is within its validity period.
     """
     parts = text.split(".")
     if len(parts) != _PARTS:

@@ -11,7 +11,10 @@ _SUBJECT_AND_QUEUE: Final = 2
 
 
 def permission_faults(permissions: Permissions) -> list[str]:
-    """Return all validation errors in a JWT's permissions. Configuration files have their own, stricter checks."""
+    """Return all validation errors in a JWT's permissions.
+
+    Permissions in configuration files are validated separately, with stricter rules.
+    """
     found: list[str] = []
     subscribe, publish = permissions.subscribe, permissions.publish
     for entry in (*(subscribe.allow or ()), *subscribe.deny):

@@ -42,7 +42,11 @@ class Template:
         )
 
     def _fill_rule(self, rule: SubjectRule) -> SubjectRule:
-        """Expand one rule. If an entry yields no valid subject, omit it from an allow list and fail for a deny list."""
+        """Expand the placeholders in the allow and deny lists of one permission rule.
+
+        An allow entry is dropped if it expands to no valid subject. A deny entry that expands to no valid subject
+        raises ``ClaimsError``.
+        """
         allow = tuple([each for text in rule.allow or () for each in self._fill_text(text)])
         deny = [] if allow or not rule.allow else [">"]
         for text in rule.deny:

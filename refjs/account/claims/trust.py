@@ -19,7 +19,10 @@ class Trust:
     """The server's trusted operators and the keys that may sign account JWTs."""
 
     def __init__(self, config: TrustConfig, verify: Verify) -> None:
-        """Parse the operator JWTs in ``config``. Raise ``ClaimsError`` with the fatal startup error on failure."""
+        """Parse the operator JWTs in ``config``.
+
+        If an operator JWT or key is invalid, raise ``ClaimsError``, which prevents the server from starting.
+        """
         self.operators: list[OperatorClaims] = [read_operator(token, verify) for token in config.operators]
         self._keys: dict[str, None] = dict.fromkeys(config.trusted_keys)
         for operator in self.operators:

@@ -121,7 +121,7 @@ class LeafLink(AccountLink):
         return self.incoming.concerns(subscription.subject)
 
     def _hears_of(self, other: LeafLink) -> bool:
-        """Return whether interest from the link ``other`` is advertised on this link (LEAF-INT-002, LEAF-INT-003)."""
+        """Return whether this link forwards the subscriptions of another leaf node (LEAF-INT-002, LEAF-INT-003)."""
         here, there = self.neighbour, other.neighbour
         return not (other is self or here.isolated or self._is_beside(other) or (here.is_hub and there.is_hub))
 
