@@ -1,14 +1,14 @@
 """Cluster bootstrap: how servers agree on the initial members of a new JetStream cluster.
 
 A configuration lists route addresses rather than server names, and each server may list different addresses. Each
-server therefore advertises a proposed member list. The list contains the server itself, the servers that its routes
-lead to, and every server that those servers propose. The cluster is bootstrapped once all proposed members advertise
-the same list. The first leader needs a vote from every member.
+server therefore advertises a proposed list of the cluster's initial members. A server proposes itself, the servers that
+its routes lead to, and every server that those servers propose. The cluster is bootstrapped once all proposed members
+advertise the same member list. The first meta leader needs a vote from every initial member.
 
 As long as the servers are connected, no combination of configurations can produce two independent clusters
 (docs/decisions/0021). A server whose routes lead only to itself is a seed server, which waits for another server to
-connect. A server that meets a member of an existing cluster does not bootstrap a new cluster. Instead, the existing
-cluster's meta leader adds the server as a member.
+connect. A server that connects to a member of an existing cluster does not bootstrap a new cluster. The meta leader of
+the existing cluster adds the new server as a member.
 """
 
 from __future__ import annotations

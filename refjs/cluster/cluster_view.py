@@ -46,7 +46,7 @@ class GroupedClusterView(ClusterView):
         self._dismissals: list[tuple[int, int, Callable[[], None]]] = []
         """The term, log index and completion callback of each server removal that has not committed yet."""
         self.abandoned: list[str] = []
-        """The groups whose streams this server will ask the meta leader to delete after a failed restore."""
+        """The Raft groups of streams whose restore from a backup failed, and which the meta leader must delete."""
 
     # -- queries --------------------------------------------------------------------------------------------------
 
@@ -102,7 +102,8 @@ class GroupedClusterView(ClusterView):
         if progress is None:
             return PeerInfo(peer, current=peer in (raft.me, raft.leader), offline=offline)
         lag = max(0, raft.commit - progress.match)
-        # Until the peer's promotion to voter commits, the group may still need its previous members.
+        # A new peer is not reported as current until its promotion to voter commits, because until then the group may
+        # still need its previous members.
         votes = peer in raft.state.members.at(raft.commit).voters
         return PeerInfo(peer, lag == 0 and votes and not offline, offline, now - progress.heard_at, lag)
 
@@ -126,9 +127,9 @@ class GroupedClusterView(ClusterView):
         return chosen if isinstance(chosen, ApiError) else None
 
     def _may_stay(self, assignment: AssignStream, wanted: StreamConfig) -> list[str]:
-        """Return the stream's current servers that may keep their replicas after an update.
+        """Return the stream's current servers that may keep their replicas after a configuration update.
 
-        If the update adds a placement tag, servers that have never reported their tags are excluded.
+        If a stream update adds a placement tag, servers that have never reported their tags cannot keep their replicas.
         """
         before = (decode_stream_config(assignment.config).placement or Placement()).tags or []
         if all(tag in before for tag in (wanted.placement or Placement()).tags or []):
@@ -148,7 +149,7 @@ class GroupedClusterView(ClusterView):
         known = self._logs.groups[group]
         if known.raft.members.everybody() == (known.raft.me,):
             return None
-        if known.raft.role is not Role.LEADER:  # this server lost leadership during the current turn
+        if known.raft.role is not Role.LEADER:  # this server has only just lost leadership
             return table.CLUSTER_NOT_AVAIL
         successor = self._successor(known, wish)
         if isinstance(successor, ApiError):
@@ -171,7 +172,7 @@ class GroupedClusterView(ClusterView):
         return before
 
     def _successor(self, group: Group, wish: Placement) -> ServerId | ApiError:
-        """Choose the next leader: the voter with the longest log that satisfies ``wish`` (CLU-CHG-006)."""
+        """Choose as next leader the voter with the longest log among those that match ``wish`` (CLU-CHG-006)."""
         raft, preferred = group.raft, wish.preferred
         if preferred and not self.find(preferred):
             return table.CLUSTER_NO_PEERS.filled(f'preferred server "{preferred}" not known')
@@ -211,8 +212,8 @@ class GroupedClusterView(ClusterView):
     def announce_removals(self) -> None:
         """Call the completion callback of each server removal that has committed.
 
-        A removal that another leader has overwritten is dropped without a callback. A leader that removes itself steps
-        down when the removal commits.
+        If a new leader has overwritten the log entry that removes a server, the removal's callback is never called. A
+        leader that removes itself steps down when the removal commits.
         """
         if not self._dismissals:
             return

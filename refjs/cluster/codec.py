@@ -47,7 +47,10 @@ _ABANDONED: Final = 11
 
 @final
 class LastTarget:
-    """A cache of the last routed message's target server and account, which the next message usually shares."""
+    """A cache of the destination server and account of the last routed message.
+
+    Consecutive routed messages usually have the same destination server and account.
+    """
 
     __slots__ = ("account", "encoded", "peer")
 
@@ -55,7 +58,7 @@ class LastTarget:
         self.peer = ""
         self.account = ""
         self.encoded = b""
-        """The encoded message prefix with the server and account, or empty bytes before the first message."""
+        """The encoded server and account that start a routed message, or empty bytes if nothing is cached."""
 
     def turn(self, peer: str, account: str) -> None:
         """Cache a new target server and account."""
@@ -169,7 +172,7 @@ def decode(data: bytes, last_target: LastTarget | None = None) -> PeerMessage:
 
 
 def parties(message: PeerMessage) -> tuple[str, str]:
-    """Return the sender and the recipient of ``message``. A name that the message does not carry is empty."""
+    """Return the sender and the recipient of ``message``, with an empty string for a name that is not included."""
     match message:
         case RouteTo():
             return "", message.peer
@@ -184,7 +187,7 @@ def parties(message: PeerMessage) -> tuple[str, str]:
 
 
 def strays(messages: list[PeerMessage], sender: str, receiver: str) -> str:
-    """Describe the first message that names a different ``sender`` or ``receiver``.
+    """Describe the first message that is not from ``sender`` or is not addressed to ``receiver``.
 
     Return an empty string if all messages are addressed correctly.
     """
@@ -244,7 +247,11 @@ def _read_of_servers(tag: int, reader: Reader) -> PeerMessage:
 
 
 def _encode_routed(message: RouteTo, last_target: LastTarget) -> bytes:
-    """Encode a routed client message. The subject is left empty if it equals the target, which is the usual case."""
+    """Encode a client message that is routed to another server.
+
+    To save space, the message's subject is omitted if it equals the subject that the message is delivered to, which is
+    usual.
+    """
     if message.peer != last_target.peer or message.account != last_target.account or not last_target.encoded:
         last_target.turn(message.peer, message.account)
     published = message.message

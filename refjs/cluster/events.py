@@ -27,7 +27,7 @@ class PeerReceived:
 
 @final
 class PeersReceived:
-    """A batch of messages arrived from other servers. The node processes them in order within one turn."""
+    """A batch of messages arrived from other servers. One call to ``Node.step`` processes them all in order."""
 
     __slots__ = ("messages",)
 
@@ -37,7 +37,7 @@ class PeersReceived:
 
 @final
 class SyncsDone:
-    """Several fsyncs completed. The node handles each ticket like a ``DiskSynced`` event, within one turn."""
+    """Several fsyncs completed. One call to ``Node.step`` handles each fsync like a ``DiskSynced`` event."""
 
     __slots__ = ("tickets",)
 

@@ -1,8 +1,8 @@
 """The sans-IO route protocol, which consists of a text handshake followed by binary frames.
 
-A frame is a four-byte big-endian length followed by that many bytes. The content is either a ``cluster.codec`` message
-or a control message (ping, pong or hello update). The parser accepts arbitrary bytes. Invalid input produces one
-``RouteViolation``, after which the parser ignores all input.
+A frame is a four-byte big-endian length followed by that many bytes. Each frame contains either a ``cluster.codec``
+message or a control message (a ping, a pong or an updated server description). The parser accepts arbitrary bytes.
+Invalid input produces one ``RouteViolation``, after which the parser ignores all input.
 """
 
 from __future__ import annotations
@@ -78,7 +78,7 @@ class RouteViolation:
 
 @final
 class MessageBatch:
-    """Consecutive messages for the node, and their total size in bytes."""
+    """A batch of consecutive messages from another server, with their total size in bytes."""
 
     __slots__ = ("messages", "size")
 
@@ -151,7 +151,7 @@ def _framed(content: bytes) -> bytes:
 
 @final
 class Outgoing:
-    """One turn's output for one remote server: ``count`` messages, whose frames are stored in ``pieces``."""
+    """The encoded frames (``pieces``) and the number of messages (``count``) to send to one remote server."""
 
     __slots__ = ("count", "pieces")
 
@@ -161,7 +161,7 @@ class Outgoing:
 
 
 def split(effects: Sequence[NodeEffect]) -> tuple[list[Effect], dict[ServerId, Outgoing]]:
-    """Split a turn's effects into local effects and the encoded frames for each remote server."""
+    """Split the effects of one ``Node.step`` call into local effects and encoded frames for each remote server."""
     here: list[Effect] = []
     batch: dict[ServerId, Outgoing] = {}
     last_target = codec.LastTarget()
@@ -190,13 +190,13 @@ class RouteParser:
     def __init__(self) -> None:
         self._buffer = bytearray()
         self._needed = 0
-        """The buffer length at which the first buffered frame is complete."""
+        """The number of bytes that the buffer must hold before its first frame is complete."""
         self._last_target = codec.LastTarget()
         self._framed = False
         self._over = False
 
     def feed(self, data: bytes) -> list[Operation]:
-        """Consume ``data`` and return the operations that are now complete."""
+        """Parse the received bytes in ``data`` and return the protocol operations that are now complete."""
         if self._over:
             return []
         operations: list[Operation] = []

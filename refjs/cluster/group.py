@@ -22,9 +22,13 @@ from refjs.types.units import Nanos, ServerId
 E = TypeVar("E")
 
 _LARGE: Final = 64 << 20
-"""The log size in bytes at which a log counts as long, regardless of its number of entries."""
+"""The size in bytes at which a Raft log is considered for compaction, regardless of its number of entries."""
 _LARGE_INDEX: Final = 16 << 20
-"""The size threshold for stream logs, which is lower because their snapshots hold only an index."""
+"""The compaction threshold in bytes for the Raft log of a stream.
+
+Stream logs are compacted sooner than the meta log, because a stream's snapshot holds only an index and is cheap to
+write.
+"""
 
 
 @final
@@ -81,7 +85,7 @@ class Group:
         self.rescued_until: Nanos = 0
         """The time at which an operator's quorum override expires, or 0 if no override is active."""
         self.wanted: Peers = ()
-        """The target members from assignment ``revision`` while a membership change is in progress."""
+        """The servers that the group should consist of when the current membership change completes."""
         self.origin: Peers = ()
         """The servers that held the stream before the current membership change."""
         self.revision = 0
@@ -90,13 +94,13 @@ class Group:
         self.body_store: GroupBodies | None = None
         """The store for the stream's message bodies. The meta group has no body store."""
         self.erased: list[StoredMessage] = []
-        """Securely deleted messages that must still be erased from every file."""
+        """Securely deleted messages whose contents have not yet been erased from the disk."""
         self.state_health = ReplicaHealth.WHOLE
         """The health of the stored state, ignoring the log: ``WHOLE``, ``INCOMPLETE`` or ``BROKEN``."""
         self.is_damage_logged = False
         """Whether the server has logged damage to this replica but has not yet logged its repair."""
         self.was_leading = False
-        """Whether this server was a usable leader when the group was last processed, to detect changes."""
+        """Whether this server could act as leader when the group was last processed."""
         self._all_touched = all_touched
 
     @property
@@ -110,12 +114,12 @@ class Group:
         return self.state_health
 
     def gives_back(self) -> bool:
-        """Return whether the next turn should continue to reclaim disk space."""
+        """Return whether this replica still has disk space to reclaim from removed messages."""
         body_store = self.body_store
         return body_store is not None and body_store.gives_back and self.health <= ReplicaHealth.FENCED
 
     def lose(self, damage: ReplicaHealth) -> bool:
-        """Mark the state as ``INCOMPLETE`` or ``BROKEN``. Return whether the state was intact before."""
+        """Mark the replica's state as ``INCOMPLETE`` or ``BROKEN``. Return whether the state was intact before."""
         was_whole = not self.state_health
         self.state_health = max(self.state_health, damage)
         return was_whole
@@ -127,15 +131,15 @@ class Group:
             self._all_touched.append(self)
 
     def touch_if_changed(self) -> None:
-        """Schedule the group for processing after an event, unless the event produced no work.
+        """Schedule the group for processing, unless the last event left nothing to send, fsync or apply.
 
-        The usual event without work is an acknowledgement for entries that a majority has already stored.
+        For example, a follower's acknowledgement causes no work if a majority has already stored the entries.
         """
         if self.wanted or not self.raft.is_idle():
             self.touch()
 
     def ready(self) -> tuple[list[Message], int]:
-        """Collect Raft's output: queue the entries to apply, and return the messages and the fsync ticket."""
+        """Queue Raft's committed entries, and return Raft's outgoing messages and its fsync request."""
         ready = self.raft.ready()
         self.has_changes = ready.snapshot is not None or len(ready.committed) > 0
         if ready.snapshot is not None:
@@ -158,13 +162,17 @@ class Group:
         return self.raft.state.applied - (snapshot.index if snapshot is not None else 0)
 
     def is_leaderless(self) -> bool:
-        """Return whether the group has lost its quorum and has no leader. A halted server always returns False."""
+        """Return whether the group has lost its quorum and has no leader.
+
+        The result is always False if a disk failure has halted this server.
+        """
         return self.lacks_quorum and not self.raft.leader and self.health is not ReplicaHealth.HALTED
 
     def is_long(self, entries_max: int) -> bool:
         """Return whether the log has enough entries or bytes to consider compaction.
 
-        If the body store is still unused, a single applied entry is enough.
+        If the stream's messages have not been moved from the snapshot to the body store yet, one applied entry is
+        enough for compaction.
         """
         if self.body_store is not None and self.body_store.is_unused:
             return self.entries() > 0
@@ -174,8 +182,8 @@ class Group:
     def is_worth_a_snapshot(self, size: int) -> bool:
         """Return whether the log is large enough to justify writing a snapshot of ``size`` bytes.
 
-        Comparing the two sizes ensures that a large state is rarely written. Each member uses a different threshold so
-        that the members do not all compact at the same time.
+        The compaction threshold grows with the snapshot's size, so large snapshots are written rarely. Each member of a
+        group uses a different threshold so that the members do not all compact at the same time.
         """
         if self.body_store is not None and self.body_store.is_unused:
             return True
@@ -190,16 +198,17 @@ class Group:
         return len(peers) != 1 or peers[0] != self.raft.me
 
     def comes_from(self, server: ServerId, members: Peers) -> bool:
-        """Return whether ``server`` held the stream before a move and no original holder is in ``members``.
+        """Return whether a stream is moving away from ``server`` and all its old servers have left the cluster.
 
-        In that case, the stream can be copied only from servers that were removed from the cluster.
+        If none of a stream's old servers is in ``members``, the new replicas can copy the stream only from a removed
+        server.
         """
         return server in self.origin and not any(each in members for each in self.origin)
 
     def step_aside(self, now: Nanos, *, for_any: bool) -> None:
         """Transfer leadership to a responsive voter whose replica appears to be intact and caught up.
 
-        If no such voter exists and ``for_any`` is set, transfer leadership to any responsive voter.
+        If no intact, caught-up voter exists and ``for_any`` is set, transfer leadership to any responsive voter.
         """
         raft, timeout = self.raft, 2 * self.raft.state.config.heartbeat
         others = {peer: each for peer, each in raft.state.progress.items() if now - each.heard_at <= timeout}

@@ -1,12 +1,13 @@
-"""The body store that holds a replica's messages, next to the group's Raft log.
+"""The body store, which holds a replica's messages in files that are separate from the Raft log.
 
-Raft may truncate, replace or repair its log at any time. A message that leaves the cache is therefore written a second
-time, to the body store, and the snapshot records the message's location. The snapshot is written only after the bodies
-that it refers to are durable, so the two are consistent after any power failure. Bodies written after the snapshot are
-recreated from the later log entries.
+Raft may truncate, replace or repair its log at any time, so the log cannot serve as long-term message storage. A
+message that is evicted from the in-memory cache is therefore also written to the body store. The Raft snapshot records
+the location of each message in the body store. A snapshot is written only after the messages that it refers to are
+durable, so the snapshot and the body store are consistent after any power failure. After a restart, messages that are
+newer than the snapshot are recreated by replaying the Raft log.
 
-The file names of the log and the body store include the name of their encryption key. If the key changes, the files are
-rewritten.
+The file names of the log and the body store include the name of their encryption key. If the encryption key changes,
+the log and the body store are rewritten.
 """
 
 from __future__ import annotations
@@ -30,17 +31,23 @@ from refjs.types.units import Seq
 _INDEX_MARK: Final = b"\xff" * 10
 """The prefix of an index snapshot, which holds message locations instead of messages.
 
-A full snapshot cannot start with this prefix, because its first number would be too large.
+A full snapshot can never start with ten 0xFF bytes, because they would decode to an integer that is too large.
 """
 _VERSION: Final = 1
 _GATHERED_MAX: Final = 1 << 20
 _PAGES: Final = 8
 _MOVED: Final = 256
-"""The number of index pages, and the number of messages, that one incremental step writes."""
+"""The number of index pages to write, and of messages to move, in one step of preparing a snapshot."""
 _PARTS_MAX: Final = 64
-"""The maximum number of incremental steps. The remaining work is then done at once to bound the log's growth."""
+"""The maximum number of incremental steps for preparing one snapshot.
+
+After the last allowed step, the snapshot is finished in a single call so that the Raft log cannot grow without limit.
+"""
 WASTE_MAX: Final = 32 << 20
-"""The number of unused bytes that is tolerated, because steady publishing and removal leave that much unused."""
+"""The amount of unused disk space, in bytes, that a replica tolerates before it reclaims space.
+
+A stream that constantly adds and removes messages always has some unused space.
+"""
 
 
 def is_index(state: bytes) -> bool:
@@ -63,20 +70,20 @@ class GroupBodies(BodyStore):
 
     def __init__(self, disk: Disk, directory: str, cipher: Cipher | None) -> None:
         self.is_unused = False
-        """Whether the log's snapshot still contains all messages, so that the body store is not in use yet."""
+        """Whether the stream's messages are still stored in the Raft snapshot rather than in the body store."""
         self.gives_back = False
-        """Whether enough space is unused to justify a snapshot only to reclaim that space.
+        """Whether so much disk space is unused that a snapshot should be written just to reclaim the space.
 
-        The segments in ``_to_empty`` are emptied before the snapshot is written.
+        Before the snapshot is written, the live messages are moved out of the segments listed in ``_to_empty``.
         """
         self._to_empty: list[int] = []
         self._saved: Seq = 0
-        """The last sequence that the latest snapshot covers. Messages up to this sequence have left the log."""
+        """The last stream sequence that the latest snapshot covers. The Raft log holds only later messages."""
         self._parts = 0
         """The number of incremental steps already done in preparation for the next snapshot."""
         self._sparse = 0
         self._emptied_to: Seq = 0
-        """The first sequence that may remain in the segment being emptied (``_sparse``), or 0 if there is none."""
+        """The stream sequence at which to resume moving messages out of a sparse segment, or 0 if none is left."""
         self._disk = disk
         self.segments = Segments(disk, directory, cipher)
         self._body_store = StreamBodies(self.segments)
@@ -99,14 +106,14 @@ class GroupBodies(BodyStore):
         if version != _VERSION:  # no file has been modified yet
             raise DiskError(f"the log of a stream begins with a state of version {version}, known: {_VERSION}")
         index = reader.blob()
-        # Resume the segments first, because loading a partly lost index rewrites its remaining pages.
+        # Open the segment files before loading the index, because loading a damaged index writes to the segments.
         self.segments.resume(reader)
         replica = Replica.from_index(index, profile, self)
         self._saved = replica.stream.store.last_seq
         return replica
 
     def prepare(self, replica: Replica) -> bool:
-        """Do one incremental step of the work for ``save``. Return whether to postpone ``save`` for more steps."""
+        """Do one incremental step of preparing a snapshot. Return whether more steps should run before ``save``."""
         store = replica.stream.store
         if self._parts >= _PARTS_MAX:
             return False
@@ -145,7 +152,10 @@ class GroupBodies(BodyStore):
         return self.gives_back
 
     def empty_sparse(self, replica: Replica) -> bool:
-        """Do one step of emptying sparse segments. Return False when it is time for ``save`` and ``give_back``."""
+        """Move one batch of live messages out of a mostly unused segment file.
+
+        Return False when the caller should write a snapshot and delete the emptied segments.
+        """
         if not self._emptied_to:
             if not self._to_empty or self.segments.size > WASTE_MAX:
                 return False
@@ -155,7 +165,10 @@ class GroupBodies(BodyStore):
         return True
 
     def give_back(self) -> None:
-        """Delete the files that the latest snapshot does not need. No earlier snapshot may still be in use."""
+        """Delete the files that the latest snapshot does not need.
+
+        The caller must ensure that recovery will never need an earlier snapshot.
+        """
         self.segments.remove_copies()
         self.segments.usage.put_up_with_waste()
         self.gives_back = bool(self._to_empty)
@@ -169,9 +182,10 @@ class GroupBodies(BodyStore):
         return self.segments.check()
 
     def may_have_copies(self, seqs: list[Seq]) -> bool:
-        """Return whether the log or an obsolete segment may hold a copy of any message in ``seqs``.
+        """Return whether the Raft log or an obsolete segment may hold a copy of any message in ``seqs``.
 
-        If a copy may exist, ``save`` must be called before ``erase``.
+        If a second copy of a message may exist, the caller must write a snapshot with ``save`` before it calls
+        ``erase``.
         """
         return max(seqs) > self._saved or self._emptied_to > 0 or self.segments.usage.has_unused()
 
@@ -214,10 +228,13 @@ class GroupBodies(BodyStore):
 
 
 def log_of(disk: Disk, group: str, keys: Keyring) -> EncryptedFile:
-    """Return the log file of ``group`` under any known key. Re-encrypting the log also re-encrypts its bodies."""
+    """Return the Raft log file of ``group``, whichever known key it is encrypted with.
+
+    When the log is re-encrypted with a new key, the stream's message bodies are re-encrypted too.
+    """
 
     def moved(former: str, current: str, checkpoint: bytes) -> bytes | None:
-        """Copy the messages to the new key's body store and return the new snapshot, or None if any is lost."""
+        """Re-encrypt the messages with the new key and return the new snapshot, or None if a message is lost."""
         snapshot = decode_snapshot(checkpoint) if checkpoint else None
         if snapshot is None or not is_index(snapshot.data):
             return checkpoint
@@ -233,7 +250,7 @@ def log_of(disk: Disk, group: str, keys: Keyring) -> EncryptedFile:
 
 
 def bodies_of(disk: Disk, group: str, log: str, cipher: Cipher | None) -> GroupBodies:
-    """Return the body store that belongs to the file ``log``, and delete the body stores for other keys."""
+    """Return the body store for the Raft log file ``log``, and delete body stores encrypted with other keys."""
     key = log.removeprefix(f"{group}/log").removeprefix("~")
     directory = _directory(group, key)
     for name in disk.list(f"{group}/shelf"):

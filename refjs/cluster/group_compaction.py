@@ -1,8 +1,8 @@
 """Applying a group's committed entries, and compacting the group's log once it is long.
 
-A standalone server continues without any data that its disk has lost. A replica does not, because continuing would
-remove the data from the other replicas too. Instead, ``recovery.damaged_replicas`` restores the data from another
-replica.
+If a standalone server's disk loses messages, the server continues without them. A replica must not continue without
+lost messages, because the loss would then spread to the other replicas. The policy in ``recovery.damaged_replicas``
+restores a replica's lost messages from another replica.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class GroupCompaction:
     def follow(self, group: Group, jetstream: JetStream) -> None:
         """Apply the committed entries and compact the log if it is long. May raise ``DiskError``.
 
-        Most turns only send or store entries, in which case this method returns immediately.
+        This method returns immediately if the group has nothing to apply or compact, which is the common case.
         """
         leads = group.raft.leads() and group.state_health is not ReplicaHealth.BROKEN
         has_work = group.has_changes or group.raft.state.snapshot_wanted or group.gives_back()
@@ -63,7 +63,10 @@ class GroupCompaction:
             self._give_back(group, group.body_store, jetstream)
 
     def _follow_with_bodies(self, group: Group, body_store: GroupBodies, jetstream: JetStream) -> None:
-        """Apply entries in strict mode, because applying an entry to a lost message would make replicas diverge."""
+        """Apply the committed entries, and raise an error if an entry needs a message that the disk has lost.
+
+        If one replica applied an entry without a message that the other replicas have, the replicas would diverge.
+        """
         body_store.is_strict = group.has_others()
         try:
             jetstream.follow_group(group.name)
@@ -79,14 +82,17 @@ class GroupCompaction:
             self._offer(group, jetstream)
 
     def _postpones(self, group: Group, jetstream: JetStream) -> bool:
-        """In incremental mode, do one step of preparing the snapshot. Return whether to postpone compaction."""
+        """Return whether to postpone compaction because the snapshot is still being prepared incrementally.
+
+        Each call can do one step of preparing the snapshot.
+        """
         host = jetstream.host_of(group.name)
         if host is None or not host.engine.incremental:
             return False
         return host.is_counting() or (group.body_store is not None and group.body_store.prepare(host.replica))
 
     def _offer(self, group: Group, jetstream: JetStream) -> None:
-        """Offer a full snapshot to followers. If a message is lost, mark the replica as damaged instead."""
+        """Offer a full snapshot to followers, or mark this replica as damaged if its disk has lost a message."""
         try:
             whole = jetstream.snapshot_of(group.name)
         except LostMessage as error:
@@ -118,7 +124,10 @@ class GroupCompaction:
         body_store.erase([message.location for message in erased if message.location])
 
     def _compact(self, group: Group, jetstream: JetStream, size: int) -> None:
-        """Replace the log with a snapshot. Compacted entries up to the state's size stay readable for followers."""
+        """Replace the applied log entries with a snapshot.
+
+        For lagging followers, a stream keeps compacted entries on disk, up to a total of ``size`` bytes.
+        """
         host = jetstream.host_of(group.name)
         if group.name == META:
             group.raft.compact(group.raft.state.applied, jetstream.snapshot())

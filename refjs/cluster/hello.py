@@ -1,7 +1,8 @@
 """The route handshake: each server's JSON description, and the reasons for rejecting a remote server.
 
-The accepting server sends ``INFO``, and the connecting server responds with ``CONNECT``. Both lines resemble
-nats-server's route handshake, so a nats-server that connects by mistake receives an error that it can parse.
+The accepting server sends ``INFO``, and the connecting server responds with ``CONNECT``. The ``INFO`` and ``CONNECT``
+lines resemble nats-server's route handshake, so a nats-server that connects by mistake receives an error that it can
+parse.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ class Hello:
     name: str
     cluster: str = ""
     dynamic: bool = False
-    """Whether the cluster name is not configured, so that the server adopts the name from other servers."""
+    """Whether the server has no configured cluster name and therefore adopts the name that other servers use."""
     protocol: int = PROTOCOL
     """The route protocol version, or 0 if the remote server is not refjs."""
     release: str = ""

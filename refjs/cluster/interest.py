@@ -34,7 +34,7 @@ Key: TypeAlias = tuple[str, Subject, bytes]
 
 @final
 class Peer:
-    """A remote server's interest as of update ``version`` in the server's incarnation ``birth``."""
+    """The subscription interest of a remote server, as of the last update received from that server."""
 
     __slots__ = ("asked_at", "birth", "heard", "known", "subscriptions", "version")
 
@@ -62,7 +62,8 @@ class ClusterInterest(AccountWatcher):
     ) -> None:
         """Start tracking the existing subscriptions.
 
-        ``birth`` must be unique to this incarnation of the server. Outgoing messages are appended to ``advertised``.
+        ``birth`` identifies this run of the server and must change with every restart. Outgoing messages are appended
+        to the list ``advertised``.
         """
         self._me = me
         self._birth = birth
@@ -76,7 +77,7 @@ class ClusterInterest(AccountWatcher):
         self.heartbeat_at = next_beat(now, HEARTBEAT_INTERVAL)
         """The time at which the next interest heartbeat is due."""
         self.has_changed = False
-        """Whether there are changes to send before the next heartbeat."""
+        """Whether this server has subscription changes that it has not yet sent to the other servers."""
         self._advertised = advertised
         for account in accounts.values():
             self.account_added(account)
@@ -114,9 +115,10 @@ class ClusterInterest(AccountWatcher):
     # -- local interest -------------------------------------------------------------------------------------------
 
     def local(self, account: Account, subscription: Subscription, delta: int) -> None:
-        """Adjust the count of a local subscription by ``delta``.
+        """Adjust the number of local subscribers to a subject by ``delta``.
 
-        Except for queue groups, only the first subscriber and the last unsubscriber of a subject cause an update.
+        Other servers are notified only when a subject gains its first subscriber or loses its last one. For a queue
+        group, other servers are notified of every change in the number of members.
         """
         if subscription.peer or subscription.local:
             return
@@ -133,14 +135,14 @@ class ClusterInterest(AccountWatcher):
             self._weight_changed[key] = None
 
     def _note(self, key: Key, *, began: bool) -> None:
-        """Record a change, or cancel the opposite change if that has not been sent yet."""
+        """Record that interest in a subject began or ended. Two opposite unsent changes cancel each other."""
         if self._changed.get(key, began) is not began:
             del self._changed[key]
         else:
             self._changed[key] = began
 
     def send_updates(self, now: Nanos) -> None:
-        """Send the changes since the last call, and a heartbeat if one is due."""
+        """Send pending subscription changes to the other servers, and send a heartbeat if one is due."""
         self._send_changes()
         if now >= self.heartbeat_at:
             self.heartbeat_at = next_beat(now, HEARTBEAT_INTERVAL)
@@ -154,7 +156,7 @@ class ClusterInterest(AccountWatcher):
         changed, weight_changed = self._changed, self._weight_changed
         self._changed, self._weight_changed = {}, {}
         self._version += 1
-        if self._version == 1:  # no server has any state for this incarnation yet
+        if self._version == 1:  # this is the first update since this server started
             self._to_all(self._whole())
         else:
             advertised = changed | {key: True for key in weight_changed if key in self._counts}
@@ -168,7 +170,8 @@ class ClusterInterest(AccountWatcher):
     def found(self, server: ServerId) -> None:
         """Send a full interest snapshot to a newly reachable server.
 
-        The snapshot must precede any message whose reply the remote server may have to route back.
+        The interest snapshot must arrive before any request, so that the remote server can route the reply back to this
+        server.
         """
         self._peers.setdefault(server, Peer())
         self._send_snapshot(server)
@@ -202,8 +205,8 @@ class ClusterInterest(AccountWatcher):
             assert_never(message)
 
     def _send_snapshot(self, server: ServerId) -> None:
-        # Send pending changes first. Otherwise, a change included in the snapshot could later be cancelled without an
-        # update.
+        # Send pending changes before the snapshot. If a subscription in the snapshot were still pending, an unsubscribe
+        # would cancel the pending change, and the remote server would never be notified.
         self._send_changes()
         self._advertised.append(SendPeer(server, self._whole()))
 
@@ -234,9 +237,10 @@ class ClusterInterest(AccountWatcher):
             self._advertised.append(SendPeer(other, InterestRequest(self._me)))
 
     def _replace(self, sender: ServerId, peer: Peer, snapshot: InterestSnapshot) -> None:
-        """Replace a server's interest with ``snapshot``.
+        """Replace the recorded interest of a remote server with ``snapshot``.
 
-        If the snapshot is from an earlier incarnation of the server, the next heartbeat triggers a correction.
+        If a delayed snapshot dates from before the remote server restarted, the next heartbeat reveals the mismatch and
+        a new snapshot is requested.
         """
         if peer.known and snapshot.birth == peer.birth and snapshot.version < peer.version:
             return

@@ -13,10 +13,13 @@ from refjs.engine.timers import Timer, Timers
 from refjs.types.units import SECOND, Nanos
 
 TIMEOUT: Final[Nanos] = 4 * SECOND
-"""How long a query waits for responses. Streams without a response by then are omitted from the result."""
+"""How long a query waits for stream leaders to respond.
+
+A stream whose leader does not respond in time is omitted from the query's result.
+"""
 
 Known: TypeAlias = Callable[[str, str], list[tuple[str, bytes]]]
-"""A function that returns this server's response for each stream that it leads, given an account and a topic."""
+"""A function that answers a query about an account, with one response for each stream that this server leads."""
 
 
 @final
@@ -40,7 +43,7 @@ class _Question:
 
 @final
 class LeaderQueries:
-    """Sends this server's leader queries and responds to queries from other servers.
+    """Sends this server's queries to stream leaders, and responds to queries from other servers.
 
     Outgoing messages are appended to the list ``callback``.
     """

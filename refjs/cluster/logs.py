@@ -1,7 +1,7 @@
 """The logs of a clustered server. Each log is replicated by a Raft group and stored on the local disk.
 
-The logs of memory streams are also stored on disk. Otherwise, a server could restart with an empty log, vote, and cause
-acknowledged messages to be lost (docs/divergences.md).
+The Raft logs of memory streams are also stored on disk. If a Raft log were kept only in memory, a restarted server
+could vote with an empty log and cause acknowledged messages to be lost (docs/divergences.md).
 """
 
 from __future__ import annotations
@@ -43,30 +43,38 @@ from refjs.types.units import SECOND, Nanos, ServerId
 E = TypeVar("E")
 
 _CLOCKS_DIFFER: Final[Nanos] = 5 * SECOND
-"""The clock skew between servers that is tolerated when deciding whether a stream is new."""
+"""The clock skew allowed for when a stream's creation time is compared with this server's start time."""
 
 META: Final = "_meta_"
 """The name of the meta group, which includes all servers and replicates the JetStream metadata."""
 
 GROUPS_MAX: Final = 1_000
-"""The maximum number of groups with buffered vote requests.
+"""The maximum number of Raft groups for which vote requests are buffered.
 
-A limit is needed because requests for groups that this server has left are never consumed.
+Without a limit, vote requests for groups that this server has left would stay in the buffer forever.
 """
 
 _READY_BYTES: Final = 1 << 18
-"""The bytes of a stream's log to apply per turn, which is at least as much as one turn can receive."""
+"""The maximum bytes of a stream's committed entries to apply in one ``Node.step`` call.
+
+The limit is at least as large as the input of one ``Node.step`` call, so that applying entries keeps up with receiving
+them.
+"""
 LEFT: Final = "left.d/"
-"""The directory that records which groups this server has left. The dot prevents a clash with account names."""
+"""The directory that records which Raft groups this server has left.
+
+The directory's name contains a dot so that it cannot clash with an account name.
+"""
 
 
 @final
 class EarlyVotes:
-    """Buffers each server's latest vote request for groups that are not yet open on this server.
+    """Buffers each server's latest vote request for Raft groups that are not yet open on this server.
 
     The first candidate of a new group requests votes immediately, and a group with empty logs needs a vote from every
-    member. Buffering lets a slower server respond as soon as it has opened the group, instead of waiting seconds for
-    the next request. Other Raft messages need no buffering, because they are resent promptly.
+    member. With the vote request buffered, a slower server can vote as soon as it has opened the group, instead of
+    waiting seconds for the next request. Raft messages other than vote requests need no buffering, because they are
+    resent promptly.
     """
 
     def __init__(self) -> None:
@@ -109,33 +117,37 @@ class ClusterLogs(Logs):
         self.now = now
         self.groups: dict[str, Group] = {}
         self.touched: list[Group] = []
-        """The groups that may have something to send, fsync or apply.
+        """The Raft groups that may have something to send, fsync or apply.
 
-        All groups hold a reference to this list, so clear it in place and never replace it.
+        Every group holds a reference to the ``touched`` list, so clear the list in place and never replace it.
         """
         self.timers = Timers()
         """The timers for the Raft deadlines of all groups."""
         self._early_votes = EarlyVotes()
         self._lines: list[LogLine] = []
         self.left_out: set[ServerId] = set()
-        """If this server has been excluded from a meta group that has a leader, the other excluded servers."""
-        self._kept: dict[ServerId, tuple[int, int]] = {}
-        """For each server, its number of streams and its number of replicated streams."""
-        self.short: dict[str, list[ServerId]] = {}
-        """The groups with fewer replicas than configured, each with the servers that the stream was removed from.
+        """The other servers that are cut off from the meta leader together with this server.
 
-        The server lists reflect only the metadata that this server has applied since it started.
+        The ``left_out`` set is empty unless this server has no meta leader while other servers report one.
+        """
+        self._kept: dict[ServerId, tuple[int, int]] = {}
+        """For each server, the total number of streams that it holds and the number of those that are replicated."""
+        self.short: dict[str, list[ServerId]] = {}
+        """The Raft groups of under-replicated streams, each with the servers that the stream was removed from.
+
+        Only removals that this server has applied since it started are recorded.
         """
         self.fault = ""
         """The reason why the disk failed, or an empty string if the disk works."""
         self._use_keys()
 
     def _use_keys(self) -> None:
-        """Re-encrypt all logs with the current key, so that previous keys are needed for only one startup."""
+        """Re-encrypt all logs with the current key, so that the previous key is not needed after this startup."""
         try:
             names = [name for name in self._disk.list("") if not name.startswith(LEFT)]
             groups = {name.rpartition("/")[0] for name in names if "/log" in name}
-        # A stream's directory is inaccessible, so re-encrypt each stream's log when it is opened instead.
+        # Some stream's directory is inaccessible, so re-encrypt only the meta log now. Each stream's log is
+        # re-encrypted when the stream is opened.
         except (NotAllowed, Unreadable):
             groups = {META}
         logs = [log_of(self._disk, group, self._keys) for group in sorted(groups)]
@@ -162,7 +174,10 @@ class ClusterLogs(Logs):
             return self._closed(assignment, error), Replica(config, assignment.timestamp, profile)
 
     def _closed(self, assignment: AssignStream, error: Exception) -> Log[GroupEntry]:
-        """Stay out of a group whose files are unusable, and leave the files untouched until the next restart."""
+        """Take a stream offline on this server because its files are unusable, and leave the files untouched.
+
+        The server tries to open the stream's files again at the next restart.
+        """
         text = f"JetStream stream {assignment.label} is offline on this server because its files are unusable: {error}"
         self.log(Level.ERROR, text)
         return ClosedLog(fault_of(error), hidden=True)
@@ -183,7 +198,7 @@ class ClusterLogs(Logs):
         raft = group.raft
         if (
             not is_initial_member and raft.last_index == 0
-        ):  # Existing files prove nothing, because the server may have crashed while creating them.
+        ):  # Check the log rather than the files, because a crash may have left partly created files.
             raft.await_leader(assignment.term)
         begins = is_initial_member and raft.last_index == 0 and self._first_leader(assignment) == self._options.me
         if begins or not group.has_others():  # a group with one voter does not need to wait for an election timeout
@@ -192,10 +207,11 @@ class ClusterLogs(Logs):
         return log, Replica(config, assignment.timestamp, profile, group.body_store)
 
     def _is_initial_member(self, assignment: AssignStream) -> bool:
-        """Return whether this server starts the group with the other initial members, rather than joining later.
+        """Return whether this server is a founding member of the stream's Raft group, rather than joining later.
 
-        After a restart, the replayed metadata may date from before this server left the group. The other members may
-        have voted and stored entries since then.
+        After a restart, this server may replay old metadata that lists it as a founding member of a group that it has
+        since left. A server that has left a group must rejoin as a new member, because the other members may have voted
+        and stored entries in the meantime.
         """
         move, me = assignment.move, self._options.me
         is_past = self._revision(_since(assignment)) > assignment.revision
@@ -203,9 +219,10 @@ class ClusterLogs(Logs):
         return me in assignment.initial_members and not comes
 
     def _is_new(self, assignment: AssignStream) -> bool:
-        """Return whether the stream was created after this server started, so that none of its data can be lost.
+        """Return whether the stream was created after this server started.
 
-        Metadata entries that were on disk at startup are certainly older than the startup, and later entries are newer.
+        A server cannot have lost any data of a stream that was created after the server started. A stream is known to
+        be new if the meta log entry that creates it comes after all entries that were on disk at startup.
         """
         meta = self.groups[META]
         is_younger = 0 < self._metadata_found < meta.applying
@@ -227,7 +244,7 @@ class ClusterLogs(Logs):
         return replica
 
     def note_damage(self, group: Group, damage: str, health: ReplicaHealth = ReplicaHealth.INCOMPLETE) -> None:
-        """Record that the disk has lost part of a replica that the other replicas can restore."""
+        """Record that this replica has lost data and must be restored from another replica."""
         if group.lose(health):
             self.log(Level.ERROR, f"JetStream group {group.name}: {damage}; requesting a snapshot from the leader")
             group.is_damage_logged = True
@@ -263,8 +280,8 @@ class ClusterLogs(Logs):
     def _is_deaf(self, name: str, group: Group | None, server: ServerId) -> bool:
         """Return whether to ignore Raft messages from ``server``.
 
-        A server that was removed from the cluster may still act as a leader, so its messages are ignored. The same
-        applies if this server was removed together with ``server``.
+        A server that was removed from the cluster may still act as a leader, so its Raft messages are ignored. If this
+        server and the sender were removed from the cluster together, this server also ignores the sender's messages.
         """
         known = self.groups.get(META)
         if known is None:  # JetStream is disabled
@@ -277,10 +294,11 @@ class ClusterLogs(Logs):
         return not group.comes_from(server, meta.members.everybody())
 
     def _is_led(self, meta: Raft) -> bool:
-        """Return whether a known member is the meta leader, or may soon be elected.
+        """Return whether a known cluster member is the meta leader or may soon be elected meta leader.
 
-        A lagging server may not know that the current leader is a member. The lagging server therefore accepts messages
-        from any server once the known members have been silent for an election timeout.
+        A lagging server may not know yet that the current meta leader has joined the cluster. A server therefore
+        accepts meta group messages from unknown servers once the known members have been silent for an election
+        timeout.
         """
         if not meta.peers or meta.leader == meta.me:
             return len(meta.peers) > 0
@@ -295,7 +313,10 @@ class ClusterLogs(Logs):
         group.touch_if_changed()
 
     def _first_leader(self, assignment: AssignStream) -> str:
-        """Return the server that starts a new group's first election. Hashing the group name spreads the leaders."""
+        """Return the server that starts the first election of a new Raft group.
+
+        The first candidate is chosen by hashing the group's name, which spreads stream leaders across the servers.
+        """
         return assignment.initial_members[sum(assignment.group.encode()) % len(assignment.initial_members)]
 
     def _open(self, name: str, servers: list[ServerId], codec: Codec[E], *, is_new: bool = False) -> Log[E]:
@@ -317,7 +338,8 @@ class ClusterLogs(Logs):
             snapshot_part=self._options.snapshot_part,
             retain_entries=self._options.retain_entries,
             ready_bytes=0 if name == META else _READY_BYTES,
-            # Prompt commits let a new stream's servers learn of the stream before its first election.
+            # The meta leader announces commits immediately, so that all replicas of a new stream exist before the
+            # stream's first election.
             prompt_commit=name == META,
             rules=rules,
         )
@@ -378,9 +400,10 @@ class ClusterLogs(Logs):
         self._remove_files(assignment.group, assignment.revision)
 
     def drop_deleted(self, known: set[str]) -> None:
-        """Delete the files of groups that appear in the replaced meta entries but not in the meta snapshot.
+        """Delete the files of streams that were deleted while this server was behind on the meta log.
 
-        Files of other groups are kept, because they may belong to streams created after the snapshot.
+        A stream counts as deleted if an old meta log entry names it but the newer meta snapshot does not. The files of
+        other unknown streams are kept, because those streams may have been created after the meta snapshot.
         """
         base, codec = self.groups[META].raft.state.memory_log.base_index, MetadataCodec()
         replaced = [each for each in self._unapplied if each.index <= base and each.kind is EntryKind.NORMAL]
@@ -396,18 +419,22 @@ class ClusterLogs(Logs):
                 self._disk.replace(_left(group), b"%d" % revision)
             for name in files:
                 self._disk.remove(name)
-            # Without an fsync, a power failure could restore the files after the metadata has stopped referring to
-            # them.
+            # Fsync the deletion. Otherwise, a power failure could bring back the files of a stream that is no longer in
+            # the metadata.
             if files:
                 self._disk.sync_now()
 
     def forget_left(self) -> None:
-        """Delete the records of groups that this server left, because the meta log can no longer replay that far."""
+        """Delete the files that record which Raft groups this server has left.
+
+        The records of departed groups are needed only while a restart could replay old stream assignments from the meta
+        log. Once the meta log has been compacted, the old stream assignments can no longer be replayed.
+        """
         for name in self._disk.list(LEFT):
             self._disk.remove(name)
 
     def _revision(self, name: str) -> int:
-        """Return the revision stored in a file: 0 if the file is missing, or 1 if the file is damaged."""
+        """Return the revision number stored in the file ``name``: 0 if the file is missing, 1 if it is damaged."""
         try:
             data = self._disk.read(name) or b"0"
         except Unreadable:
@@ -448,7 +475,7 @@ class ClusterLogs(Logs):
         self.short[assignment.group] = [each for each in members if each in had_it and each not in assignment.peers]
 
     def has_kept(self, assignment: AssignStream) -> bool:
-        with suppress(NotAllowed, Unreadable):  # treat an unreadable file like a damaged revision
+        with suppress(NotAllowed, Unreadable):  # ignore the file if it cannot be read
             since = self._disk.read(_since(assignment)) if assignment.revision > 1 else b""
             return since.isdigit() and int(since) < assignment.revision
         return False
@@ -463,10 +490,10 @@ class ClusterLogs(Logs):
 
 
 def _last_revision(group: Group) -> int:
-    """Return the latest assignment revision in a group's unapplied entries or pending snapshot, or 0.
+    """Return the latest revision of the stream's assignment that is stored but not yet applied, or 0.
 
-    After a restart, no entries are applied until the group has a leader, even if they were acknowledged. The snapshot
-    has not been restored at that point either.
+    After a restart, a replica applies no log entries until its group has a leader, even if the entries were
+    acknowledged. A restarted replica may not have restored its snapshot yet either, so the snapshot is searched too.
     """
     state, codec = group.raft.state, GroupCodec()
     begun_with = 0 if state.restoring is None else revision_of(state.restoring.data)
@@ -476,14 +503,14 @@ def _last_revision(group: Group) -> int:
 
 
 def _since(assignment: AssignStream) -> str:
-    """Return the name of the file that stores the revision at which this server received its replica."""
+    """Return the name of the file that records which assignment revision placed the stream on this server."""
     return f"{assignment.group}/since"
 
 
 def _left(group: str) -> str:
-    """Return the name of the file that stores the revision at which this server left a group.
+    """Return the name of the file that records which assignment revision removed this server from ``group``.
 
-    The file is kept for as long as a restart could replay the earlier metadata.
+    The record of leaving a group is kept for as long as a restart could replay older assignments from the meta log.
     """
     return f"{LEFT}{group}"
 

@@ -1,8 +1,9 @@
 """Changing a Raft group's membership step by step while the group stays available.
 
-A new server joins as a learner and is promoted to voter once it has caught up. Departing servers are then removed one
-at a time. A leader that must leave first transfers its leadership. Each call takes at most one step, so a new leader
-can resume the change where the previous leader stopped.
+A new server joins as a learner and is promoted to voter once it has caught up. After the new servers are promoted,
+departing servers are removed one at a time. A leader that must leave the group transfers its leadership first. Each
+call to ``reshape`` takes at most one step, so a new leader can resume a membership change where the previous leader
+stopped.
 """
 
 from __future__ import annotations
@@ -15,7 +16,10 @@ from refjs.raft.node import Raft
 from refjs.types.units import Nanos, ServerId
 
 CAUGHT_UP: Final = 64
-"""The maximum lag, in entries, at which a learner is promoted. Such a small lag delays commits only briefly."""
+"""The maximum number of entries by which a learner may lag when it is promoted to voter.
+
+A new voter that lags by only a few entries delays commits only briefly.
+"""
 
 
 @unique
@@ -42,8 +46,8 @@ class MembershipProgress:
 def reshape(raft: Raft, wanted: Peers, now: Nanos, *, away: Peers = ()) -> MembershipProgress:
     """Take the next step of a membership change in a group that this server leads.
 
-    The returned stage is ``META`` once the group has exactly the ``wanted`` members. Learners listed in ``away`` are
-    not promoted yet.
+    Once the group has exactly the ``wanted`` members, this function reports the stage ``META``. Learners listed in
+    ``away`` are not promoted to voters yet.
     """
     members = raft.members
     if raft.state.members.last_change > raft.commit:
@@ -60,7 +64,10 @@ def reshape(raft: Raft, wanted: Peers, now: Nanos, *, away: Peers = ()) -> Membe
 
 
 def _promote(raft: Raft, members: Members, joining: Peers, away: Peers) -> MembershipProgress:
-    """Promote a learner that has caught up and is not fenced. A fenced voter could block elections."""
+    """Promote a learner that has caught up and is allowed to vote.
+
+    Promoting a learner that is still recovering from data loss could block elections, because that server cannot vote.
+    """
     for peer in joining:
         if peer not in away and _has_caught_up(raft, peer):
             rest = tuple(each for each in joining if each != peer)
@@ -77,7 +84,7 @@ def _has_caught_up(raft: Raft, peer: ServerId) -> bool:
 
 
 def _dismiss(raft: Raft, members: Members, wanted: Peers, now: Nanos) -> MembershipProgress:
-    """Remove one unwanted voter. If only this leader is left to remove, transfer leadership instead."""
+    """Remove one departing voter, or transfer leadership if the leader is the last voter that must leave."""
     progress = raft.state.progress
     leaving = [peer for peer in members.voters if peer not in wanted and peer != raft.me]
     if leaving:  # Remove the least responsive voter first, so that the remaining voters can commit the next step.
@@ -86,7 +93,7 @@ def _dismiss(raft: Raft, members: Members, wanted: Peers, now: Nanos) -> Members
         return MembershipProgress(Stage.MEMBERSHIP, f"removing peer {gone}")
     last = max(progress[peer].match for peer in wanted)
     successors = [peer for peer in wanted if progress[peer].match == last]
-    # Rotate through the successors, because a successor may fail to take over.
+    # Choose a different successor on each attempt, because a leadership transfer to one server may keep failing.
     turn = now // raft.state.config.transfer_timeout
     successor = successors[turn % len(successors)]
     raft.transfer(successor, now)

@@ -22,7 +22,7 @@ class GroupMessage:
 
 @final
 class PeerInterest:
-    """The sender's interest in one subject. For a queue group, ``weight`` is the sender's number of members."""
+    """A server's interest in one subject. For a queue group, ``weight`` is the number of members on that server."""
 
     __slots__ = ("account", "queue", "subject", "weight")
 
@@ -39,9 +39,10 @@ class PeerInterest:
 
 @final
 class InterestUpdate:
-    """The changes to the sender's interest between ``version - 1`` and ``version``.
+    """The changes to the sender's subscription interest between ``version - 1`` and ``version``.
 
-    ``birth`` identifies the sender's incarnation, because version numbers start again after a restart.
+    ``birth`` changes whenever the sender restarts, so that receivers can tell that the version numbers have started
+    again.
     """
 
     __slots__ = ("added", "birth", "removed", "sender", "version")
@@ -126,7 +127,7 @@ class ServerStatus:
 
 @final
 class LeaderQuery:
-    """A query to the leaders of the streams in ``account``. ``about`` selects the information to return."""
+    """A query to the leaders of the streams in ``account``. The ``about`` field selects the information to return."""
 
     __slots__ = ("about", "account", "number", "sender")
 
@@ -151,7 +152,7 @@ class LeaderReply:
 
 @final
 class GroupMembersFinal:
-    """A group leader's report, in ``term``, that the group's members match assignment ``revision``."""
+    """A stream leader's report to the meta leader that the stream's membership change is complete."""
 
     __slots__ = ("group", "revision", "sender", "term")
 
@@ -164,7 +165,7 @@ class GroupMembersFinal:
 
 @final
 class GroupAbandoned:
-    """A group leader's report that restoring the group's stream from a backup was abandoned."""
+    """A stream leader's report to the meta leader that a restore of the stream from a backup was abandoned."""
 
     __slots__ = ("group", "sender")
 

@@ -1,6 +1,6 @@
 """One clustered server: a broker with replicated logs, which takes events and returns effects.
 
-The broker is the same as on a standalone server, with two differences. The broker's logs are replicated
+A clustered server runs the same broker as a standalone server. In a cluster, the broker's logs are replicated
 (``cluster.logs``), and its subscription interest is shared with other servers (``cluster.interest``).
 """
 
@@ -78,7 +78,7 @@ from refjs.types.units import ConnId, Nanos, ServerId
 
 @final
 class Node:
-    """A clustered broker. The interface is ``Broker``'s plus ``PeerReceived`` events and ``SendPeer`` effects."""
+    """A clustered broker, which extends ``Broker``'s interface with messages from and to other servers."""
 
     def __init__(  # noqa: PLR0913 - one argument per injected dependency
         self,
@@ -97,7 +97,7 @@ class Node:
         self.cluster = cluster
         others = [server for server in cluster.servers if server != cluster.me]
         self._outgoing: list[SendPeer] = []
-        """This turn's messages to other servers, apart from Raft messages and routed client messages."""
+        """The queued messages to other servers, apart from Raft messages and routed client messages."""
         self._roster = Roster(cluster.me, others, self._status, self._outgoing, now)
         self._logs = ClusterLogs(cluster, disk, keys or NoKeys(), self._roster, rng.split(), now)
         self._leader_queries = LeaderQueries(
@@ -125,7 +125,7 @@ class Node:
         self._quorum_override = QuorumOverride(self._logs, self.broker.engine)
         self._compaction = GroupCompaction(self._logs, cluster.compact_entries)
         self.followed = 0
-        """The number of times that any group was processed. If the count is unchanged, no group has changed."""
+        """A counter that increases whenever a Raft group is processed, so that observers can detect changes."""
         self._ticket = 0
         self._tickets: dict[int, list[tuple[Group, int]]] = {}
         self._wanted: list[tuple[Group, int]] = []
@@ -133,7 +133,7 @@ class Node:
         self._is_retiring = False
         self._on_members_final: list[GroupMembersFinal] = []
         self._lagging: list[Group] = []
-        """The groups that have more committed entries than one turn can apply."""
+        """The Raft groups that have more committed entries than one call to ``step`` can apply."""
 
     # -- turns --------------------------------------------------------------------------------------------------
 
@@ -175,7 +175,10 @@ class Node:
                     host.replica.stream.free_memory()
 
     def next_deadline(self) -> Nanos:
-        """Return the time at which ``DeadlineReached`` is next due. A newly started server is due immediately."""
+        """Return the time at which the node next needs a ``DeadlineReached`` event.
+
+        A newly started node needs a ``DeadlineReached`` event immediately.
+        """
         if self._logs.touched:
             return self._logs.now
         of_peers = min(self._interest.heartbeat_at, self._roster.send_at)
@@ -218,7 +221,7 @@ class Node:
                 self.broker.take(event, now)
 
     def _take_part(self, event: PeerEvent, now: Nanos) -> None:
-        """Handle an event about the cluster's servers: a peer found or lost, bootstrap, or retirement."""
+        """Handle a peer becoming reachable or unreachable, the cluster's bootstrap, or this server's shutdown."""
         match event:
             case PeerFound():
                 self._interest.found(event.peer)  # the interest snapshot must precede all other messages
@@ -292,7 +295,7 @@ class Node:
             meta.touch()
 
     def _run_until_idle(self, effects: list[NodeEffect]) -> None:
-        """Run the broker and process the Raft groups until neither has work left in this turn."""
+        """Run the broker and process the Raft groups until neither has any immediate work left."""
         logs = self._logs
         self.broker.run_until_idle()
         while logs.touched:
@@ -305,7 +308,7 @@ class Node:
             self.broker.run_until_idle()
         if self._lagging:
             lagging, self._lagging = self._lagging, []
-            for group in lagging:  # continue in the next turn, which is due immediately
+            for group in lagging:  # resume in the next call to ``step``, which is due immediately
                 group.touch()
 
     def _look_at_disk(self) -> None:
@@ -339,7 +342,7 @@ class Node:
         if group.raft.lags() or (group.gives_back() and not self._logs.fault):
             self._lagging.append(group)
         if group.wanted and group.has_changes and group.raft.leads():
-            group.touch()  # the log may now have reached the revision with the target members
+            group.touch()  # the applied entries may allow the membership change to continue
         led_before = group.led_since
         self._logs.followed(group)
         if group.name == META:
@@ -365,8 +368,9 @@ class Node:
     def _reshape(self, group: Group) -> None:
         """Advance a group's membership change, and queue a report to the meta leader when the change is complete.
 
-        The group's log must be at the same revision as the assignment. This check prevents a leader with an outdated
-        assignment from undoing a later change. The check also ensures that the next leader knows the current revision.
+        The membership changes only if the stream's log and the metadata agree on the revision of the stream's
+        assignment. Comparing the revisions prevents a leader with outdated metadata from undoing a later membership
+        change. Because the revision is in the stream's log, the next leader also knows the current revision.
         """
         host = None if self.broker.jetstream is None else self.broker.jetstream.host_of(group.name)
         if host is not None and host.replica.revision != group.revision:
@@ -403,7 +407,7 @@ class Node:
         renew_damaged(self._logs, now)
         hand_over_sleeping(self._logs, jetstream, self._roster, now)
         if self._is_retiring:
-            self._hand_over()  # this server may have won elections since it began to retire
+            self._hand_over()  # this server may have won elections since it began to shut down
         for group in self._logs.groups.values():
             if group.wanted:
                 group.progress = None  # resend the completion report in case it was lost
@@ -425,15 +429,15 @@ class Node:
         )
 
     def _known(self, account: str, about: str) -> list[tuple[str, bytes]]:
-        """Return this server's response to a leader query, for each stream of ``account`` that it leads."""
+        """Answer another server's query with one response for each stream of ``account`` that this server leads."""
         return [] if self.broker.jetstream is None else self.broker.jetstream.know(account, about)
 
     def _admits_question(self, waiting: int) -> bool:
-        """Return whether a client request may start a leader query while ``waiting`` queries are pending."""
+        """Return whether a client request may query the stream leaders while ``waiting`` queries are pending."""
         return self.broker.jetstream is None or self.broker.jetstream.queue.admits_question(waiting)
 
     def _sync(self, effects: list[NodeEffect]) -> None:
-        """Request a single fsync on behalf of all groups that need one in this turn."""
+        """Request a single fsync on behalf of all Raft groups that have written data during this step."""
         self._ticket += 1
         self._tickets[self._ticket] = self._wanted
         self._wanted = []

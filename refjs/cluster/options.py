@@ -36,7 +36,7 @@ class ClusterOptions:
     compact_entries: int = 10_000
     """The number of entries after which a group's log is considered for compaction."""
     retain_entries: int = 256
-    """The number of entries before a snapshot that stay in memory for followers that lag slightly."""
+    """The number of log entries kept in memory after compaction, for followers that are slightly behind."""
     snapshot_part: int = 64 * 1024
     """The size in bytes of each snapshot chunk."""
     window: int = 8

@@ -17,7 +17,10 @@ _RESERVED: Final = "!jetstream"
 """The tag that excludes a server from new stream placements."""
 _BOUNDLESS: Final = 1 << 63
 _ROUGHLY: Final = 4
-"""The number of significant bits used to compare free space, so sizes within about an eighth count as equal."""
+"""The number of significant bits used to compare the free space of servers.
+
+Servers whose free space differs by less than about an eighth are ranked as equal.
+"""
 
 
 @final
@@ -42,7 +45,7 @@ class Spread:
     """The placement constraints that the operator has configured for all streams."""
 
     unique_tag: str = ""
-    """A tag prefix. Each server of a stream must have a different tag with this prefix."""
+    """A tag prefix. The servers that hold a stream's replicas must all have different tags with this prefix."""
     replicated_max: int = 0
     """The maximum number of replicated streams per server, or 0 for no limit."""
 
@@ -87,7 +90,7 @@ def choose(
 
     A server that already holds the stream needs no additional free space. An offline server may be chosen if a majority
     of the chosen servers is online, because the stream is then available and the offline server catches up later.
-    ``taken`` lists the unique tags that other servers of the stream already use.
+    ``taken`` lists the ``unique_tag`` values that the stream's other replicas already use.
     """
     if len(candidates) < config.num_replicas:
         return _Reasons().error()
@@ -132,9 +135,10 @@ def _free_space(status: ServerStatus, config: StreamConfig) -> int:
 def _apart(
     fit: list[Candidate], config: StreamConfig, spread: Spread, taken: list[str], keep: Sequence[str], reasons: _Reasons
 ) -> list[Candidate]:
-    """Filter out the servers whose unique tag is missing or already used, except for the servers in ``keep``.
+    """Filter out the servers whose ``unique_tag`` value is missing or already used by another replica.
 
-    No server is filtered out if the stream's own placement requires a tag with the unique prefix.
+    The servers in ``keep`` are never filtered out. The ``unique_tag`` rule does not apply if the stream's own placement
+    requires a tag with the same prefix.
     """
     tags = (config.placement or Placement()).tags or []
     if not spread.unique_tag or any(tag.startswith(spread.unique_tag) for tag in tags):

@@ -32,10 +32,13 @@ class ReplicaHealth(IntEnum):
     WHOLE = 0
     """The replica has all data that it acknowledged, so it can vote, apply entries and lead."""
     FENCED = 1
-    """The replica's log has lost acknowledged entries, so the replica follows but does not vote or start elections."""
+    """The replica's log has lost acknowledged entries, so the replica does not vote or start elections."""
     INCOMPLETE = 2
-    """The replica has lost messages. It still applies entries, but it requests a snapshot and gives up leadership."""
+    """The replica has lost messages, so it gives up leadership and requests a snapshot, but still applies entries."""
     BROKEN = 3
-    """The replica has lost more than messages. It requests a snapshot and neither applies nor proposes entries."""
+    """The replica has lost its index or other state, so it requests a snapshot and stops applying entries.
+
+    A broken replica also proposes no entries.
+    """
     HALTED = 4
     """The replica's in-memory state may not match the disk, so the replica has stopped taking part in the group."""

@@ -18,10 +18,10 @@ from refjs.types.units import SECOND, Nanos, ServerId
 class RaftRules:
     """Switches that make a server deviate from Raft. All switches are off by default, which is safe.
 
-    A deviation has a switch if it must be selectable per server or per simulation run. The profiles of nats-server
-    releases (``sim.cluster.profiles``) are sets of these switches, and the model checker explores the effect of each
-    switch. Other bugs need no switch, because ``sim.mutants`` injects them by replacing a core function for the whole
-    process.
+    A deviation from Raft has a switch only if the simulator must enable the deviation for a single server or a single
+    run. The simulator models each nats-server release as a set of ``RaftRules`` switches (``sim.cluster.profiles``).
+    The model checker explores the effect of each switch. Other injected bugs need no switch, because ``sim.mutants``
+    replaces a core function for the whole process.
     """
 
     vote_before_sync: bool = False
@@ -57,7 +57,10 @@ class RaftConfig:
     peers: Peers
     election_min: Nanos = 4 * SECOND
     election_max: Nanos = 9 * SECOND
-    """The upper bound of the election timeout, which is randomized for each new leader and each election."""
+    """The upper bound of the random election timeout.
+
+    A server picks a new election timeout for each new leader and for each election.
+    """
     heartbeat: Nanos = 1 * SECOND
     quorum_check: Nanos = 10 * SECOND
     """A leader steps down if no quorum has responded within this interval. A value of 0 disables the check."""
@@ -75,7 +78,7 @@ class RaftConfig:
     ready_bytes: int = 0
     """The maximum bytes of committed entries that one ``Raft.ready`` call returns, or 0 for no limit.
 
-    The limit lets the server send responses while it applies a long backlog of entries.
+    Limiting each batch of committed entries lets the server keep sending responses while it applies a long backlog.
     """
     window: int = 8
     """The maximum number of non-empty AppendEntries messages in flight to one follower."""
@@ -84,12 +87,12 @@ class RaftConfig:
     snapshot_window: int = 4
     """The maximum number of snapshot chunks in flight to one follower.
 
-    The limit matters because other messages to the follower queue up after the chunks.
+    Too many snapshot chunks in flight would delay the leader's other messages to the same follower.
     """
     snapshot_beats: int = 10
     """The leader resends unacknowledged snapshot chunks after this many heartbeats without progress."""
     retain_entries: int = 256
-    """The number of entries before a snapshot that stay in memory for followers that lag slightly."""
+    """The number of log entries kept in memory after compaction, for followers that are slightly behind."""
     rules: RaftRules = field(default_factory=RaftRules)
 
     def __post_init__(self) -> None:

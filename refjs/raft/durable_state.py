@@ -1,19 +1,19 @@
 """Raft's persistent state: the current term, the vote, the log and the snapshot.
 
-One file holds the log entries, and the file's checkpoint holds the snapshot that precedes them. The snapshot and the
-entries are therefore replaced atomically.
+The snapshot is stored at the start of the log file, and the later log entries follow it. Because the snapshot and the
+log entries share one file, compaction replaces both atomically.
 
-The term and the vote (the hard state) form a small record that is appended to two files. If a bit flips in one file,
-the other file still has a valid copy. Because the records are appended, hundreds of groups that vote at the same time
-can share one fsync.
+The current term and the vote (the hard state) form a small record that is appended to two files. If a bit flips in one
+hard state file, the other file still has a valid copy. Because hard state records are appended rather than rewritten,
+hundreds of Raft groups that vote at the same time can share one fsync.
 
-An empty log may be new, or it may have been lost. To distinguish the two cases, a server that starts together with its
-group writes a marker before its first hard state. The marker proves that the server has lost no entries, however late
-it stores its first entry.
+A Raft log can be empty because the group is new or because the disk was wiped. A founding member of a new group
+therefore writes a "new group" marker before it stores its first term and vote. The "new group" marker proves that an
+empty log has lost no entries, even if the first entry arrives much later.
 
 Opening the store detects data lost to a power failure or a faulty disk, and ``Recovered`` reports the result. A torn
-write at the end of the log was never acknowledged, so it is discarded. A gap among acknowledged entries is reported as
-``damage``.
+write at the end of the log was never acknowledged, so it is discarded. If acknowledged entries are missing from the
+log, recovery reports the gap in ``Recovered.damage``.
 """
 
 from __future__ import annotations
@@ -37,23 +37,29 @@ from refjs.types.units import ServerId
 NOBODY: Final = ServerId("")
 """The empty server ID, which means that no vote was cast or that no leader is known."""
 NO_PAST: Final = -1
-"""The ``past_max`` value that discards all log entries before a snapshot.
+"""The value of ``past_max`` that tells the store to keep no log entries from before a new snapshot.
 
-The entries must be discarded if the snapshot was not built from them.
+Earlier log entries must be discarded if the new snapshot was not built from the local log.
 """
 UNTIL_CAUGHT_UP: Final = U64_MAX - 1
-"""The fence value of a server that started with an empty log and is still missing committed entries."""
+"""The value of ``HardState.fence`` while a server that started with an empty log is still catching up."""
 _VERSION: Final = 1
 _CHECKSUM_SIZE: Final = 4
 _HARD_STATES_MAX: Final = 4096
-"""The maximum size in bytes of a hard state file. A file that would exceed the limit is rewritten."""
-_FLIPS_MAX: Final = 8
-"""If both copies of the hard state are damaged, repair is attempted only if they differ in at most this many bits.
+"""The maximum size in bytes of a file that stores the term and the vote.
 
-Each additional bit doubles the cost of the repair.
+If an append would exceed the size limit, the file is rewritten with only the latest record.
+"""
+_FLIPS_MAX: Final = 8
+"""The maximum number of differing bits for which two damaged copies of the hard state are repaired.
+
+The repair tries every combination of the differing bits, so each additional bit doubles the running time.
 """
 _RECENT: Final = 1 << 20
-"""The bytes of recent entries that stay in memory for lagging followers. Actual use can be twice this size."""
+"""The number of bytes of recent log entries to keep in memory for lagging followers.
+
+The recent entries can grow to twice the configured size before the oldest are evicted from memory.
+"""
 
 
 @final
@@ -61,9 +67,9 @@ _RECENT: Final = 1 << 20
 class HardState:
     """A server's current term and its vote in that term.
 
-    A nonzero ``fence`` marks a server that may have lost acknowledged entries. The server's voting rights are
-    restricted until a leader of term ``fence`` or later has restored its log. If the fence is ``UNTIL_CAUGHT_UP``, a
-    leader of any term can restore the log. The ``follower`` module explains fencing.
+    A nonzero ``fence`` marks a server that may have lost acknowledged entries. The voting rights of a fenced server are
+    restricted until a leader of term ``fence`` or later has restored the server's log. If ``fence`` is
+    ``UNTIL_CAUGHT_UP``, a leader of any term can restore the log. The ``follower`` module explains fencing.
     """
 
     term: int = 0
@@ -72,9 +78,9 @@ class HardState:
 
 
 _NEW_GROUP: Final = HardState(0, ServerId("newborn"))
-"""The marker at the start of the hard state files of a server that started together with its group.
+"""A marker record which shows that this server was a founding member of a new Raft group.
 
-The marker cannot be mistaken for a real vote, because no votes are cast in term 0.
+The marker is encoded as a vote in term 0, which cannot be mistaken for a real vote because elections start at term 1.
 """
 
 
@@ -83,7 +89,7 @@ The marker cannot be mistaken for a real vote, because no votes are cast in term
 class Recovered:
     """The state that a store read from disk at startup.
 
-    ``fresh`` is true if nothing was ever stored. ``damage`` describes any missing data.
+    ``fresh`` is true if the server has never stored any Raft state. ``damage`` describes any missing data.
     """
 
     hard_state: HardState = field(default_factory=HardState)
@@ -107,14 +113,15 @@ class Store(ABC):
 
     @abstractmethod
     def create(self, *, is_new_group: bool = False) -> None:
-        """Create an empty log and hard state. Once both are durable, recovery treats a missing file as damage.
+        """Create an empty log and an empty record of the term and vote.
 
-        ``is_new_group`` indicates that the group was just created. The store keeps this flag until the log has entries.
+        Once the newly created files are durable, recovery treats a missing file as damage. ``is_new_group`` indicates
+        that the Raft group was just created. The store remembers ``is_new_group`` until the log has entries.
         """
 
     @abstractmethod
     def save_hard_state(self, hard_state: HardState) -> None:
-        """Store the term, the vote and the fence."""
+        """Store the current term, the vote, and the marker that restricts voting after data loss."""
 
     @abstractmethod
     def append(self, entry: Entry) -> None:
@@ -132,13 +139,14 @@ class Store(ABC):
     def save_snapshot(self, snapshot: Snapshot, entries: list[Entry], past_max: int = NO_PAST) -> None:
         """Atomically replace the whole log with ``snapshot`` and the ``entries`` that follow it.
 
-        The store may keep about ``past_max`` bytes of the compacted entries, which stay available through ``read``.
+        The store may keep about ``past_max`` bytes of compacted entries on disk, and ``read`` can still return them.
         """
 
     def read(self, first: int, size: int) -> list[Entry]:
-        """Return up to ``size`` bytes of entries, starting at index ``first``.
+        """Return up to ``size`` bytes of log entries, starting at index ``first``.
 
-        The first entry is returned even if it exceeds ``size``. The result is empty if the entry is no longer stored.
+        The first entry is returned even if it exceeds ``size``. The returned list is empty if the entry at index
+        ``first`` is no longer stored.
         """
         return []
 
@@ -146,18 +154,18 @@ class Store(ABC):
         """Delete all stored entries that precede the snapshot."""
 
     def spare(self, base: int) -> int:
-        """Return the highest index that can be evicted from memory, or ``base`` if no entry can be evicted.
+        """Return the highest log index that can be evicted from memory, or ``base`` if no entry can be evicted.
 
         Recent entries and entries that are not on disk must stay in memory.
         """
         return base
 
     def kept(self, snapshot: Snapshot) -> Snapshot:
-        """Return the in-memory form of a saved snapshot, which omits the data if ``whole`` can read it from disk."""
+        """Return the copy of a saved snapshot to keep in memory, without any data that can be read from disk."""
         return snapshot
 
     def whole(self, snapshot: Snapshot) -> Snapshot:
-        """Return the latest snapshot with its data, given the in-memory form that ``kept`` returned."""
+        """Return the latest snapshot with its data, reading the data from disk if it was not kept in memory."""
         return snapshot
 
     @property
@@ -166,7 +174,7 @@ class Store(ABC):
         return 0
 
     def last_found(self) -> int:
-        """Return the highest index found on disk, even beyond a damaged record, or 0 if nothing is stored."""
+        """Return the highest log index on disk, including entries after a damaged record, or 0 for an empty log."""
         return 0
 
     def remains(self) -> tuple[Snapshot, list[Entry]] | None:
@@ -201,12 +209,13 @@ class NullStore(Store):
 class DiskStore(Store):
     """A store that uses the files ``<name>/log``, ``<name>/ballot.a`` and ``<name>/ballot.b``.
 
-    ``position`` overrides the log's file name and supplies the cipher that encrypts the log. The two hard state files
-    are not encrypted, because they contain only terms and server names.
+    The ``position`` argument overrides the log's file name and supplies the cipher that encrypts the log. The two
+    ballot files are not encrypted, because they contain only terms and server names.
 
     ``state_elsewhere`` means that the state machine keeps most of its data outside the snapshot, so the stored snapshot
-    is useless to other servers. In that case, the store keeps the compacted entries in ``<name>/past``. The compacted
-    entries serve lagging followers and allow recovery if the start of the current log is damaged.
+    is useless to other servers. If ``state_elsewhere`` is set, the store keeps compacted log entries in
+    ``<name>/past``. The leader can send the retained entries to a lagging follower instead of a snapshot. Recovery also
+    uses the retained entries if the start of the current log file is damaged.
     """
 
     def __init__(
@@ -216,7 +225,11 @@ class DiskStore(Store):
         self._wal = Wal(disk, *(position or (f"{name}/log", None)))
         self._hard_states = (f"{name}/ballot.a", f"{name}/ballot.b")
         self._hard_states_size = _HARD_STATES_MAX
-        """The size of each hard state file. If the files differ or are missing, the maximum forces a rewrite."""
+        """The size in bytes of each of the two files that store the term and the vote.
+
+        If the two files differ or are missing, the size is set to the maximum so that the next save rewrites both
+        files.
+        """
         self._is_new_group = False
         """Whether the hard state files start with the ``_NEW_GROUP`` marker."""
         self._was_damaged = False
@@ -330,7 +343,7 @@ class DiskStore(Store):
         return self._wal.last_found()
 
     def remains(self) -> tuple[Snapshot, list[Entry]] | None:
-        if not self._was_damaged:  # any damaged file that was set aside dates from an earlier recovery
+        if not self._was_damaged:  # ignore damaged files that an earlier recovery set aside
             return None
         checkpoint, records = self._wal.remains()
         try:
@@ -360,7 +373,8 @@ def _encode_hard_state(hard_state: HardState) -> bytes:
 def _last_hard_state(data: bytes) -> tuple[HardState | None, int]:
     """Return the last intact hard state record and its end offset.
 
-    A record torn by a crash can be ignored, because its term and vote were never sent to another server.
+    A hard state record that was torn by a crash can be ignored, because its term and vote were never sent to another
+    server.
     """
     last, end, at = None, 0, 0
     while at < len(data):
@@ -376,7 +390,7 @@ def _last_hard_state(data: bytes) -> tuple[HardState | None, int]:
 def _repaired(one: bytes, other: bytes) -> HardState | None:
     """Reconstruct the latest hard state from two damaged copies, or return None if that is impossible.
 
-    For each bit in which the copies differ, one copy has the correct value.
+    Wherever the two damaged copies differ in a bit, one of the copies has the correct value.
     """
     if len(one) != len(other):
         return None

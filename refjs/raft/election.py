@@ -13,7 +13,11 @@ from refjs.raft.state import Role, State
 
 
 def may_campaign(state: State) -> bool:
-    """Return whether this server may start an election: it must be a voter, fully started and not fenced."""
+    """Return whether this server may start an election.
+
+    To start an election, a server must be a voter, must have finished starting up, and must not be recovering from data
+    loss.
+    """
     return state.open and not state.fenced and state.config.me in state.members.peers
 
 
@@ -38,7 +42,8 @@ def _ask(state: State, *, pre: bool, transfer: bool) -> None:
     me, memory_log = state.config.me, state.memory_log
     state.reset_election()
     if memory_log.last_index == 0 and state.config.rules.guard_empty_votes and me == state.members.peers[0]:
-        # With empty logs, the election needs every vote and the group has no leader until then, so retry soon.
+        # If all logs are empty, a candidate needs every server's vote. The first server therefore retries the election
+        # after one heartbeat interval instead of a full election timeout.
         state.election_at = state.now + state.config.heartbeat
     state.votes = {}
     for peer in state.members.peers:
@@ -58,9 +63,9 @@ def count_own_vote(state: State) -> None:
 
 def on_request_vote(state: State, request: RequestVote) -> None:
     """Handle a vote request or a pre-vote request."""
-    # A server with an active leader does not respond to a request for a higher term, so a disruptive server cannot
-    # depose the leader (thesis, 4.2.3). A leadership transfer is exempt. The request is saved so that `Raft.lose` can
-    # process it if the leader turns out to be gone.
+    # A server with an active leader ignores a vote request for a higher term, so a disruptive server cannot depose the
+    # leader (thesis, 4.2.3). Vote requests that belong to a leadership transfer are never ignored. The ignored vote
+    # request is saved, and `Raft.lose` processes it if the leader turns out to be gone.
     if _hears_its_leader(state) and not request.transfer and request.term > state.term:
         state.early = request
         return
@@ -69,8 +74,8 @@ def on_request_vote(state: State, request: RequestVote) -> None:
     if request.term > state.term and not request.pre:
         state.follow(request.term, NOBODY)
     granted = _grants(state, request)
-    # Only a real vote is stored and restarts the election timer. The outbox holds the response until the vote is
-    # durable, unless the unsafe switch `vote_before_sync` is on.
+    # Granting a real vote stores the vote and restarts the election timer, whereas granting a pre-vote does neither.
+    # The vote response is not sent until the vote is durable, unless the unsafe switch `vote_before_sync` is on.
     if granted and not request.pre:
         if state.hard_state.vote != request.source:
             state.set_hard_state(HardState(state.term, request.source, state.hard_state.fence))
@@ -81,12 +86,12 @@ def on_request_vote(state: State, request: RequestVote) -> None:
 
 
 def _may_have_forgotten(state: State) -> bool:
-    """Return whether this server's log is empty and may have been lost."""
+    """Return whether this server's log is empty, possibly because the server has lost its data."""
     return state.memory_log.last_index == 0 and not state.is_new_group
 
 
 def _hears_its_leader(state: State) -> bool:
-    """Return whether ``sticky`` is on and this server is the leader or had a recent message from the leader."""
+    """Return whether this server should ignore vote requests because the group has an active leader."""
     if not state.config.sticky or not state.leader:
         return False
     return state.role is Role.LEADER or state.now < state.heard_at + state.config.election_min
@@ -95,17 +100,17 @@ def _hears_its_leader(state: State) -> bool:
 def _grants(state: State, request: RequestVote) -> bool:
     """Return whether this server grants the vote or pre-vote (the RequestVote rules in Figure 2 of the paper)."""
     rules = state.config.rules
-    # Reject a candidate whose term is stale (paper, 5.1). Reject every candidate if this server is fenced and cannot
-    # know which entries it has lost.
+    # Reject a candidate whose term is stale (paper, 5.1). Reject every candidate if this server has lost log entries
+    # and cannot know which ones.
     if request.term < state.term or not _has_vote(state):
         return False
-    # A server votes for at most one candidate per term (paper, 5.2). The vote is available if this server has not voted
-    # in this term, or if the same candidate is repeating its request. A pre-vote is not binding, so an earlier vote
-    # does not prevent it. The unsafe switch `double_vote` skips this check, so two candidates can win the same term,
-    # which violates Election Safety.
+    # A server votes for at most one candidate per term (paper, 5.2). This server can grant its vote if it has not voted
+    # in the current term, or if it has already voted for the same candidate. A pre-vote is not binding, so a server can
+    # grant a pre-vote even after it has voted. The unsafe switch `double_vote` allows a second vote, so two candidates
+    # can win the same term, which violates Election Safety.
     free = request.pre or state.hard_state.vote in (NOBODY, request.source) or rules.double_vote
     # The candidate's log must be at least as up to date as this server's log (paper, 5.4.1). The unsafe switch
-    # `blind_vote` skips this check, so a candidate that lacks committed entries can win, which violates Leader
+    # `blind_vote` skips the log comparison, so a candidate that lacks committed entries can win, which violates Leader
     # Completeness.
     return free and (rules.blind_vote or _at_least_as_good(state, request))
 
@@ -113,8 +118,9 @@ def _grants(state: State, request: RequestVote) -> bool:
 def _has_vote(state: State) -> bool:
     """Return whether this server may vote at all.
 
-    A fenced server may vote only if a leader has sent it a catch-up target, which covers any committed entries that the
-    server lost. The ``follower`` module explains fencing.
+    A server that has lost data may vote only after a leader has sent it a commit index to catch up to. The leader's
+    commit index covers all committed entries that the server may have lost. The ``follower`` module explains the rules
+    for servers that have lost data.
     """
     return not state.fenced or state.catch_up_target > (0, 0)
 
@@ -123,7 +129,8 @@ def _at_least_as_good(state: State, request: RequestVote) -> bool:
     """Return whether the candidate's log is at least as up to date as this server's log (paper, 5.4.1).
 
     The log with the higher last term is more up to date. If the last terms are equal, the longer log is more up to
-    date. While this server is catching up, the candidate's log must also reach the catch-up target.
+    date. If this server is catching up after a disk loss, the candidate's log must also reach the index that this
+    server is catching up to.
     """
     return (request.last_term, request.last_index) >= max(state.memory_log.end, state.catch_up_target)
 
@@ -135,7 +142,8 @@ def on_vote_reply(state: State, reply: VoteReply) -> None:
     if reply.term > asked:
         asks_again = state.config.prevote and state.role in (Role.PRE_CANDIDATE, Role.CANDIDATE)
         state.follow(reply.term, NOBODY)
-        # The voter may have rejected only the stale term, not the log, so try again in the new term.
+        # The voter may have rejected the request only because the candidate's term was stale, so run another election
+        # with the updated term.
         if asks_again and may_campaign(state):
             campaign(state)
         return
@@ -149,14 +157,14 @@ def on_vote_reply(state: State, reply: VoteReply) -> None:
 def _count(state: State) -> None:
     """Count the votes, and become candidate (after a pre-vote) or leader if a quorum has granted them.
 
-    With ``guard_empty_votes``, votes from servers with empty logs count only if every voter has granted its vote.
-    Voters that an operator has permanently removed are exempt from that requirement.
+    With ``guard_empty_votes``, votes from servers with empty logs count only if every voter has granted its vote. The
+    candidate does not wait for votes from servers that an operator has permanently removed.
     """
     votes = [state.votes[peer] for peer in state.members.peers if peer in state.votes]
     full = votes.count(False) if state.config.rules.guard_empty_votes else len(votes)
     awaited = [peer for peer in state.members.peers if peer not in state.votes and peer not in state.members.given_up]
-    # The candidate wins with a quorum of votes that count in full. Votes from empty logs can complete the quorum only
-    # when no vote is still awaited.
+    # A quorum of votes from servers with non-empty logs always wins the election. Votes from servers with empty logs
+    # count only after all voters have granted their votes.
     if full < state.members.quorum and (awaited or len(votes) < state.members.quorum):
         return
     if state.role is Role.PRE_CANDIDATE:

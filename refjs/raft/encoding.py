@@ -32,7 +32,7 @@ _TIMEOUT_NOW: Final = 7
 _SNAPSHOT_HELD: Final = 8
 _KINDS: Final = tuple(EntryKind)
 _KEPT_SIZE: Final = 4096
-"""The size limit in bytes for caching an entry's encoding, so that large entries are not held in memory twice."""
+"""An entry's encoding is cached only up to this size in bytes, to avoid holding large entries in memory twice."""
 
 
 def encode(message: Message) -> bytes:

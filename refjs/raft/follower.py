@@ -1,23 +1,23 @@
 """Follower rules: accepting the leader's entries and snapshots, and recovering from data loss.
 
 A server that may have lost acknowledged entries is *fenced*, which restricts its role in elections. A server is fenced
-in two cases.
+if its log is damaged or if it restarts with an empty disk.
 
-**Damaged log.** A server with a gap in its log cannot know which entries it has acknowledged. The server therefore
-moves to a new term, and it neither votes nor starts elections until its log is restored. Any leader of the new term or
-a later term was elected by servers with intact logs, so that leader has every committed entry. Once the fenced server
-has stored a committed entry from such a term, its own log contains all earlier committed entries, and the fence is
-lifted.
+**Damaged log.** A server with a gap in its log cannot know which entries it has acknowledged. A server with a damaged
+log therefore moves to a new term, and it neither votes nor starts elections until its log is restored. Because the
+damaged server does not vote, any later leader is elected by servers with intact logs and has every committed entry. The
+damaged server regains its vote once it has stored a committed entry from the term that it moved to, or from a later
+term. A log that contains a committed entry also contains all earlier committed entries.
 
 **Empty disk.** A server that restarts with an empty disk has no record of its earlier acknowledgements. A server with
 an empty log must therefore *catch up* if its group already has committed entries. The leader's commit index becomes the
-server's catch-up target. Until its log reaches the target, the server starts no elections and votes only for candidates
-whose logs reach the target. Without this restriction, a partly restored server could help to elect a candidate that
-lacks committed entries. If the server could not vote at all, the group might be unable to replace a leader that fails
-during the catch-up.
+server's catch-up target. Until its log reaches the catch-up target, the server starts no elections and votes only for
+candidates whose logs reach the target. If a partly restored server could vote freely, it could help to elect a
+candidate that lacks committed entries. If a server could not vote at all while catching up, the group might be unable
+to replace a failed leader.
 
-A server that started together with its group has lost no entries, so it is not fenced even if the leader's first
-message arrives late.
+A founding member of a new group has lost no entries, so it keeps its vote even if the leader's first message arrives
+late.
 """
 
 from __future__ import annotations
@@ -57,7 +57,7 @@ def on_append(state: State, message: AppendEntries) -> None:
 
 
 def _follow(state: State, message: Message, index: int) -> bool:
-    """Accept the sender as the leader of its term if possible. Return whether to process the message."""
+    """Accept the sender as leader unless its term is stale, and return whether to process the message."""
     if message.term < state.term:
         _reject(state, message.source, index, 0)
         return False
@@ -110,7 +110,7 @@ def on_snapshot(state: State, message: InstallSnapshot) -> None:
                 return
             state.restore(whole)
         _commit(state, snapshot.index)
-    else:  # The snapshot is not needed. Report all chunks as received, in case this follower requested it.
+    else:  # This follower does not need the snapshot. Acknowledge all chunks so that the leader stops sending them.
         _hold(state, message, message.parts)
     _accept(state, message.source, snapshot.index)
 
@@ -149,12 +149,13 @@ def _begin_catch_up(state: State) -> None:
 
 
 def _catch_up(state: State, message: AppendEntries) -> None:
-    """Record the catch-up target after a disk loss, and lift the fence once the log reaches the target.
+    """Record how far this server must catch up after a disk loss, and restore its vote once it has caught up.
 
-    The target must cover all entries that may have been committed with this server's lost acknowledgements. The
-    leader's message matches the local log, so the leader has already detected the loss and no longer counts the old
-    acknowledgements. The first commit index that the leader sends is therefore sufficient, although the commit index
-    keeps rising. Any log with an entry from the leader's term also contains all entries that earlier leaders committed.
+    The catch-up target must cover every entry that this server may have helped to commit before it lost its disk. When
+    an AppendEntries message matches the rebuilt log, the leader has already detected the data loss and no longer counts
+    the follower's old acknowledgements. The first commit index that the leader sends is therefore a sufficient catch-up
+    target, even though the commit index keeps rising. Any log with an entry from the current leader's term also
+    contains all entries that earlier leaders committed.
     """
     if message.term > state.catch_up_target[0]:
         state.catch_up_target = (message.term, message.commit)
@@ -167,10 +168,10 @@ def _commit(state: State, index: int) -> None:
 
 
 def regain_vote(state: State) -> None:
-    """Lift the fence once the restored entries are durable.
+    """Restore the voting rights of a server that lost data, once the recovered entries are durable.
 
-    Lifting the fence earlier would be unsafe. The hard state may become durable immediately, whereas appended entries
-    become durable only with the next fsync.
+    Restoring the vote before the recovered entries are fsynced would be unsafe. A power failure could then preserve the
+    server's right to vote but lose the recovered entries.
     """
     if not state.fenced:
         return

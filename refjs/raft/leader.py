@@ -34,7 +34,8 @@ def lead(state: State) -> None:
     next_index = state.memory_log.last_index + 1
     others = [peer for peer in state.members.now.everybody() if peer != state.config.me]
     state.progress = {peer: Progress(next_index, state.now) for peer in others}
-    # Put the membership in the first entry, so that servers that join later or lose their disk can learn it.
+    # Put the group's membership in the first log entry, so that a new or wiped server can learn the membership from the
+    # log.
     if state.memory_log.last_index == 0:
         state.lead_began = append(state, EntryKind.PEERS, encode_members(state.members.now))
     else:
@@ -47,7 +48,7 @@ def append(state: State, kind: EntryKind, data: bytes) -> int:
     state.write(Entry(index, state.term, kind, data))
     if kind is EntryKind.PEERS:
         _track_members(state)
-    if state.config.rules.ack_before_sync:  # otherwise the entry cannot commit before an fsync
+    if state.config.rules.ack_before_sync:  # normally, a new entry can commit only after an fsync
         advance_commit(state)
     return index
 
@@ -95,7 +96,7 @@ def _lacks_commit(state: State, progress: Progress) -> bool:
 def _send(state: State, peer: ServerId, progress: Progress) -> bool:
     """Send a follower the next batch of entries, or start a snapshot transfer if the entries were compacted.
 
-    Return whether more entries may follow.
+    Return whether the leader may send the follower another batch.
     """
     prev_index = progress.next - 1
     prev_term = state.memory_log.term_at(prev_index)
@@ -144,7 +145,8 @@ def _send_parts(state: State, peer: ServerId, snapshot_transfer: SnapshotTransfe
 def _send_beat(state: State, peer: ServerId, progress: Progress) -> None:
     """Send an empty AppendEntries message, which checks that the follower has all entries sent so far.
 
-    If that check is not possible, the message uses index 0, which matches every log.
+    If the previous entry was compacted or a snapshot is in flight, the heartbeat uses a previous index of 0, which
+    matches every log.
     """
     prev_index = progress.next - 1
     prev_term = state.memory_log.term_at(prev_index)
@@ -211,7 +213,7 @@ def on_accepted(state: State, reply: AppendAccepted) -> None:
     ):
         progress.installed(reply.match, state.memory_log.base_index)
         advance_commit(state)
-        # No entries follow the snapshot, so send a heartbeat to show the follower that its log is complete.
+        # The leader has no entries after the snapshot, so send a heartbeat to show the follower that it has caught up.
         if progress.next > state.memory_log.last_index:
             _send_beat(state, reply.source, progress)
     elif progress.accepted(reply.match):
@@ -238,9 +240,10 @@ def on_rejected(state: State, reply: AppendRejected) -> None:
 
 
 def _progress(state: State, source: ServerId, term: int) -> Progress | None:
-    """Return the replication progress of ``source``, or None if its response must be ignored.
+    """Return the replication progress of the follower ``source``, or None if its response must be ignored.
 
-    A response counts only if this server is the leader of ``term``. A higher term makes this server step down.
+    A follower's response is processed only if this server is the leader of the response's term. A response with a
+    higher term makes this server step down.
     """
     if term > state.term:
         state.follow(term, NOBODY)

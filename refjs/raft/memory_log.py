@@ -7,7 +7,7 @@ from typing import Final, final
 from refjs.raft.messages import Entry
 
 UNKNOWN: Final = -1
-"""The term reported for an index that was compacted or that lies beyond the end of the log."""
+"""The placeholder term for a log index that was compacted or that lies beyond the end of the log."""
 
 
 @final
@@ -33,7 +33,7 @@ class MemoryLog:
 
     @property
     def end(self) -> tuple[int, int]:
-        """The term and index of the last entry. The log with the greater pair is the more up-to-date log."""
+        """The term and index of the last entry, as a pair that orders logs by how up to date they are."""
         return self.last_term, self.last_index
 
     def term_at(self, index: int) -> int:
@@ -92,7 +92,8 @@ class MemoryLog:
     def agree_at(self, index: int, term: int) -> int:
         """Return the highest index up to ``index`` whose term is at most ``term``, stopping at the base index.
 
-        Leaders and followers use the result to skip conflicting entries (see ``AppendRejected.hint_index``).
+        After a log mismatch, leaders and followers call this method to skip many conflicting entries at once (see
+        ``AppendRejected.hint_index``).
         """
         at = min(index, self.last_index)
         while at > self.base_index and self.term_at(at) > term:
@@ -109,7 +110,7 @@ class MemoryLog:
         self.base_index, self.base_term = index, term
 
     def restore(self, index: int, term: int) -> None:
-        """Discard all entries and make ``index`` the new base index."""
+        """Discard all entries, so that the log continues after a snapshot at ``index``."""
         self._entries = []
         self.base_index, self.base_term = index, term
 

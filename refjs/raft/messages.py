@@ -62,7 +62,7 @@ class Entry:
 @final
 @dataclass(slots=True)
 class Snapshot:
-    """The state machine's data after applying the entry at ``index``, with that entry's term and membership."""
+    """The state machine's data as of log index ``index``, with the term and the group membership at that index."""
 
     index: int
     term: int
@@ -90,9 +90,10 @@ class RequestVote:
 @final
 @dataclass(slots=True)
 class VoteReply:
-    """The response to a vote request. ``empty`` means that the voter's log is empty and may have been lost.
+    """The response to a vote request.
 
-    A granted pre-vote carries the requested term. Every other response carries the voter's current term.
+    ``empty`` means that the voter's log is empty, possibly because the voter has lost its data. A granted pre-vote
+    carries the term that the candidate proposed. A real vote or a rejection carries the voter's current term.
     """
 
     source: ServerId
@@ -106,7 +107,10 @@ class VoteReply:
 @final
 @dataclass(slots=True, init=False)
 class AppendEntries:
-    """The leader's commit index and its entries after ``prev_index``. A heartbeat has no entries."""
+    """The message that carries the leader's commit index and the log entries after ``prev_index``.
+
+    A heartbeat is an AppendEntries message without entries.
+    """
 
     source: ServerId
     target: ServerId
@@ -162,7 +166,8 @@ class AppendAccepted:
 class AppendRejected:
     """A follower's rejection of AppendEntries, because of a log mismatch at ``prev_index`` or a stale term.
 
-    The two logs cannot match beyond ``hint_index``. ``hint_term`` is the term of the follower's entry at that index.
+    The follower's log cannot match the leader's log beyond ``hint_index``. ``hint_term`` is the term of the follower's
+    entry at ``hint_index``.
     """
 
     source: ServerId
@@ -195,7 +200,7 @@ class InstallSnapshot:
 class SnapshotHeld:
     """A follower's report that it has received the first ``held`` chunks of the snapshot at ``index``.
 
-    A follower requests a snapshot by sending this message with an ``index`` of 0.
+    A follower requests a snapshot by sending ``SnapshotHeld`` with an ``index`` of 0.
     """
 
     source: ServerId

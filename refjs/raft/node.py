@@ -1,7 +1,7 @@
 """The public interface of one server in a Raft group.
 
-The application passes in messages, the current time and proposals. After one or more such calls, the application calls
-``ready`` to collect the resulting work:
+The application passes incoming messages, the current time and proposals to the ``Raft`` object. After passing in one or
+more inputs, the application calls ``ready`` to collect the resulting work:
 
     raft.step(message, now)  |  raft.advance(now)  |  raft.propose(data)  |  raft.synced(ticket, now)
     ready = raft.ready()     ->  snapshot to restore, entries to apply, messages to send, fsync to perform
@@ -123,8 +123,8 @@ class Raft:
     def leads(self) -> bool:
         """Return whether this server can accept proposals.
 
-        The server must be the leader, must have applied all entries from earlier terms, and must not be transferring
-        leadership.
+        A server accepts proposals only if it is the leader, has applied all entries from earlier terms, and is not
+        transferring leadership.
         """
         state = self.state
         return state.role is Role.LEADER and state.applied >= state.lead_began and not state.transfer_to
@@ -171,7 +171,8 @@ class Raft:
     def propose(self, data: bytes) -> int:
         """Append ``data`` to the log and return its index, or return 0 if this server cannot accept proposals.
 
-        The entry is not guaranteed to commit, because a later leader may store a different entry at the same index.
+        A proposed entry is not guaranteed to commit, because a later leader may store a different entry at the same
+        index.
         """
         if self.halted or not self.leads():
             return 0
@@ -184,8 +185,8 @@ class Raft:
     def change_peers(self, peers: Peers, learners: Peers = ()) -> int:
         """Propose a membership change and return the entry's index, or return 0 if the change is rejected.
 
-        The change is rejected if this server cannot accept proposals, if an earlier change is uncommitted, or if more
-        than one voter would be added or removed.
+        A membership change is rejected if this server cannot accept proposals, if an earlier change is uncommitted, or
+        if more than one voter would be added or removed.
         """
         state = self.state
         pending = state.members.last_change > state.commit
@@ -202,8 +203,8 @@ class Raft:
     def transfer(self, target: ServerId, now: Nanos) -> bool:
         """Start a leadership transfer to ``target``, and return whether the transfer started.
 
-        The target takes over once its log is up to date. The leader rejects proposals until the transfer completes or
-        ``transfer_timeout`` expires.
+        The target server takes over as leader once its log is up to date. The old leader rejects proposals until the
+        leadership transfer completes or ``transfer_timeout`` expires.
         """
         state = self.state
         if self.halted or not self.leads() or target not in state.progress or target not in state.members.peers:
@@ -228,10 +229,10 @@ class Raft:
         return True
 
     def lose(self, peer: ServerId, now: Nanos) -> None:
-        """Handle the loss of ``peer``. If ``peer`` was the leader, schedule an early election.
+        """Handle the loss of the connection to ``peer``. If ``peer`` was the leader, schedule an early election.
 
-        Another server may have detected the loss first and already requested this server's vote. The deferred vote
-        request is processed now.
+        Another server may have detected the leader's failure first and already requested this server's vote. If this
+        server ignored a vote request because the leader still seemed active, it processes that request now.
         """
         state = self.state
         if state.leader == peer and state.role is Role.FOLLOWER:
@@ -242,7 +243,7 @@ class Raft:
                 self.step(early, now)
 
     def _turn_after(self, peer: ServerId) -> int:
-        """Return how many members start an election before this server after ``peer`` is lost.
+        """Return this server's position in the order in which followers campaign after losing the leader ``peer``.
 
         Staggering the elections avoids split votes.
         """
@@ -252,7 +253,8 @@ class Raft:
     def renew(self, now: Nanos) -> None:
         """Request a snapshot from the leader because the local state machine has lost data.
 
-        Call this method repeatedly until the snapshot arrives. The log and the vote remain valid.
+        Call this method repeatedly until the snapshot arrives. Losing state machine data does not affect the server's
+        Raft log or its right to vote.
         """
         state = self.state
         state.now, state.renewing = now, True
@@ -283,8 +285,8 @@ class Raft:
     def await_leader(self, term: int) -> None:
         """Withhold this server's vote until a leader of ``term`` or a later term has sent its commit index.
 
-        Call this method when the server joins an existing group. The server may have been a member before and lost its
-        state.
+        Call this method when the server joins an existing group. A joining server must not vote immediately, because it
+        may be a former member that has lost its state.
         """
         state = self.state
         if state.fenced and state.term >= term:
@@ -302,8 +304,8 @@ class Raft:
     def lower_quorum(self, quorum: int, now: Nanos) -> None:
         """Lower the quorum to ``quorum`` voters, because an operator has declared the other voters permanently lost.
 
-        A value of 0 restores the majority quorum. If the other voters are still running and have their own leader,
-        lowering the quorum causes a split brain.
+        A ``quorum`` of 0 restores the normal majority quorum. If the supposedly lost voters are still running and have
+        their own leader, lowering the quorum causes a split brain.
         """
         state = self.state
         state.members.lower(quorum)
@@ -325,7 +327,7 @@ class Raft:
             self.state.follow(self.state.term, NOBODY)
 
     def synced(self, ticket: int, now: Nanos) -> None:
-        """Report that the fsync for ``ticket`` (a value of ``Ready.sync``) has completed."""
+        """Notify Raft that the fsync which it requested through ``Ready.sync`` has completed."""
         if self.halted:
             return
         state = self.state
@@ -354,8 +356,8 @@ class Raft:
     def compact(self, index: int, data: bytes, past_max: int = 0, *, again: bool = False) -> None:
         """Compact the log by replacing the entries up to ``index`` with the snapshot ``data``.
 
-        Up to ``past_max`` bytes of compacted entries stay on disk temporarily for lagging followers. An existing
-        snapshot at the same index is rewritten only if ``again`` is set or a follower needs a snapshot.
+        Up to ``past_max`` bytes of compacted entries stay on disk temporarily for lagging followers. If a snapshot
+        already exists at ``index``, it is rewritten only if ``again`` is set or a follower needs a snapshot.
         """
         state = self.state
         assert index <= state.applied, "a snapshot must cover only applied entries"
@@ -383,9 +385,9 @@ class Raft:
         return state.role is Role.LEADER and state.commit == state.applied and state.outbox.empty and has_fed(state)
 
     def ready(self) -> Ready:
-        """Return the pending work for the application. Each item is returned only once.
+        """Return the messages to send, the entries to apply and the fsync to perform, each only once.
 
-        If ``ready_bytes`` held back some committed entries, ``lags`` returns True afterwards.
+        If the ``ready_bytes`` limit leaves some committed entries for a later call, the ``lags`` method returns True.
         """
         state = self.state
         if not self.halted:
@@ -443,16 +445,18 @@ class Raft:
 
 
 def _open(state: State, recovered: Recovered) -> None:
-    """Initialize a new store, or fence a server whose store is damaged, before the server joins the protocol.
+    """Prepare the store at startup, and restrict this server's voting if the store is damaged.
 
-    The server always waits for an fsync first. Data read after a process restart may still be only in the page cache.
+    A restarted server always waits for an fsync before it takes part in the Raft protocol. The data that a restarted
+    process reads may exist only in the page cache, where a power failure could still destroy it.
     """
     rules = state.config.rules
     if recovered.fresh:
         state.store.create(is_new_group=recovered.is_new_group)
     elif recovered.hard_state_lost:
         state.fence_off_for_good()
-    # A server that is still in term 0 has never voted or acknowledged an entry, so it needs no fence.
+    # A server that is still in term 0 has never voted or acknowledged an entry, so damage to its log need not restrict
+    # its voting.
     elif recovered.damage and (state.term == 0 or rules.vote_with_hole):
         state.store.truncate_from(state.memory_log.last_index + 1)
     elif recovered.damage:
@@ -472,11 +476,12 @@ def _up_to(entries: list[Entry], bytes_max: int) -> list[Entry]:
 
 
 def _kept_after(state: State, index: int) -> int:
-    """Return the index after which entries stay in memory once a snapshot covers ``index``.
+    """Return the index after which log entries stay in memory when the log is compacted up to ``index``.
 
-    Some entries are kept for followers that lag slightly. If a follower is receiving an older snapshot, all entries
-    after that snapshot are kept, provided that they are no larger than the snapshot. Otherwise, a follower on a slow
-    link would never catch up.
+    Some compacted entries stay in memory for followers that are slightly behind. If a follower is still receiving an
+    older snapshot, the leader keeps all entries after that snapshot, unless the entries are larger than the snapshot.
+    If the leader discarded those entries, a follower on a slow link would need one snapshot after another and never
+    catch up.
     """
     first = index - state.config.retain_entries
     for progress in state.progress.values():
@@ -491,7 +496,8 @@ def _kept_after(state: State, index: int) -> int:
 def _advance_leader(state: State) -> None:
     if state.transfer_to and state.now >= state.transfer_at:
         state.transfer_to = NOBODY
-        # The state machine stopped acting as leader during the transfer, so it must apply the whole log first.
+        # The leadership transfer timed out. The state machine stopped acting as leader during the transfer, so it must
+        # apply the whole log before it proposes entries again.
         state.lead_began = state.memory_log.last_index
     if state.now >= state.heartbeat_at:
         beat(state)

@@ -1,9 +1,10 @@
 """The queue of outgoing Raft messages, which holds each message until the state it depends on is durable.
 
 Raft is safe only if a server never sends a term, a vote or an acknowledgement that a power failure could undo. Every
-outgoing message therefore passes through the outbox. Each write requests an fsync and receives a *ticket*. Messages
-that depend on the write are held until the application reports the ticket as complete. Tickets are cumulative, because
-one fsync makes all earlier writes durable.
+outgoing message therefore passes through the outbox. Each disk write requests an fsync, and a number called a *ticket*
+identifies that fsync. A message that depends on a write is held until the application reports that the write's fsync
+has completed. Completing one fsync also completes all earlier fsync requests, because an fsync makes all earlier writes
+durable.
 """
 
 from __future__ import annotations
@@ -17,9 +18,9 @@ from refjs.raft.messages import Entry, Message, Snapshot
 class Ready:
     """The work that the application must perform for Raft.
 
-    The application restores ``snapshot`` (if present), applies ``committed`` and sends ``messages``. If ``sync`` is
-    nonzero, the application also fsyncs the disk and then calls ``Raft.synced(sync)``. Raft does not depend on the
-    order of these four actions.
+    The application restores ``snapshot`` (if present), applies the ``committed`` entries and sends ``messages``. If
+    ``sync`` is nonzero, the application also fsyncs the disk and then calls ``Raft.synced(sync)``. The application may
+    restore, apply, send and fsync in any order without affecting Raft's safety.
     """
 
     __slots__ = ("committed", "messages", "snapshot", "sync")
@@ -39,29 +40,29 @@ class Outbox:
 
     def __init__(self) -> None:
         self.issued = 0  # the last fsync ticket issued
-        self.synced = 0  # the last ticket that the application reported as complete
-        self.wanted = 0  # the ticket that has not yet been passed to the application, or 0
+        self.synced = 0  # the number of the last fsync that the application has completed
+        self.wanted = 0  # the fsync request that the application has not collected yet, or 0
         self._messages: list[Message] = []
         self._held: list[tuple[int, Message]] = []
 
     def ticket(self) -> int:
-        """Request an fsync of all writes so far, and return the ticket for that fsync."""
+        """Request an fsync of all writes so far, and return the number (ticket) that identifies the fsync."""
         if self.wanted == 0:
             self.issued += 1
             self.wanted = self.issued
         return self.wanted
 
     def send(self, message: Message, after: int) -> None:
-        """Send ``message`` once the ticket ``after`` is complete, or immediately if ``after`` is 0."""
+        """Send ``message`` once fsync number ``after`` has completed, or immediately if ``after`` is 0."""
         if after <= self.synced:
             self._messages.append(message)
         else:
             self._held.append((after, message))
 
     def done(self, ticket: int, term: int) -> None:
-        """Release the messages that were waiting for ``ticket`` or an earlier ticket.
+        """Release the messages that were waiting for fsync number ``ticket`` or an earlier fsync.
 
-        Messages from terms before ``term`` are dropped instead.
+        A held message is dropped instead of sent if its term is older than ``term``.
         """
         assert ticket <= self.issued, f"fsync ticket {ticket} was never issued"
         self.synced = max(self.synced, ticket)
@@ -75,7 +76,7 @@ class Outbox:
                 self._messages.append(message)
 
     def take(self) -> tuple[list[Message], int]:
-        """Return and clear the messages that are ready to send and the pending fsync ticket."""
+        """Return and clear the messages that are ready to send and the pending fsync request."""
         messages, self._messages = self._messages, []
         ticket, self.wanted = self.wanted, 0
         return messages, ticket

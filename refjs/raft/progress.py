@@ -51,7 +51,7 @@ class Progress:
         self.beats = 0  # the number of heartbeats since the snapshot transfer last made progress
         self.in_flight: list[int] = []  # the last entry index of each message in flight, in replicate mode
         self.commit_sent = 0
-        self.fenced = False  # whether the follower last reported itself as fenced, which blocks its promotion to voter
+        self.fenced = False  # whether the follower is recovering from data loss, so cannot become a voter
         self.heard_at = heard_at
 
     def ready(self, window: int) -> bool:
@@ -81,10 +81,11 @@ class Progress:
         return advanced
 
     def rejected(self, rejected_index: int, hint: int) -> bool:
-        """Record that the logs cannot match beyond ``hint``. Return False if the rejection is stale.
+        """Record that the follower's log cannot match the leader's log beyond index ``hint``.
 
-        A hint below the match index means that the follower has lost entries. The leader then lowers the match index,
-        which is always safe.
+        Return False if the follower's rejection is stale and was ignored. If ``hint`` is below the follower's match
+        index, the follower has lost entries that it had acknowledged. The leader then lowers the follower's match
+        index, which is always safe.
         """
         if self.mode is Mode.SNAPSHOT or (self.mode is Mode.PROBE and rejected_index != self.next - 1):
             return False
@@ -110,7 +111,8 @@ class Progress:
     def installed(self, match: int, base_index: int) -> None:
         """Record that the follower installed a snapshot at index ``match``.
 
-        The leader continues with the following entries, or with a newer snapshot if those entries were compacted.
+        The leader next sends the entries after the installed snapshot, or a newer snapshot if those entries were
+        compacted.
         """
         self.match = max(self.match, match)
         if self.match >= base_index:
@@ -130,7 +132,7 @@ class Progress:
     def fingerprint(self) -> tuple[object, ...]:
         """Return a hashable value that identifies the replication state.
 
-        The value omits ``heard_at``, ``asked`` and ``fenced``.
+        The fingerprint omits the attributes ``heard_at``, ``asked`` and ``fenced``.
         """
         snapshot_transfer = () if self.snapshot_transfer is None else self.snapshot_transfer.fingerprint()
         return (

@@ -1,9 +1,9 @@
 """Group membership, which changes through log entries, one voter at a time (Raft thesis, section 4.1).
 
-A membership change takes effect on a server as soon as the entry is in that server's log, even before it commits. If
-the entry is truncated, the change is reverted. Each change adds or removes at most one voter, so any majority of the
-old membership overlaps any majority of the new membership. Learners do not count toward a quorum. A new server joins as
-a learner so that commits do not have to wait for it to catch up.
+A membership change takes effect on a server as soon as the entry is in that server's log, even before it commits. If a
+membership entry is truncated from the log, the server reverts to the previous membership. Each change adds or removes
+at most one voter, so any majority of the old membership overlaps any majority of the new membership. Learners do not
+count toward a quorum. A new server joins as a learner so that commits do not have to wait for it to catch up.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from refjs.raft.messages import Members, Peers
 
 @final
 class Membership:
-    """The membership at the log's base index, plus the membership changes in the log."""
+    """A Raft group's membership as of the last snapshot, plus the membership changes in later log entries."""
 
     __slots__ = ("_base", "_changes", "given_up", "last_change", "lowered", "now", "peers", "quorum")
 
@@ -53,7 +53,10 @@ class Membership:
         self.quorum = self.lowered or self.majority()
 
     def give_up(self, voters: Peers) -> None:
-        """Record which voters are permanently removed. The quorum reverts to a majority when the list becomes empty."""
+        """Record which voters are permanently removed.
+
+        The quorum reverts to a normal majority when the list of removed voters becomes empty.
+        """
         if voters != self.given_up:
             self.given_up, self.lowered = voters, self.lowered if voters else 0
             self._follow_changes()
@@ -95,6 +98,6 @@ class Membership:
 
 
 def one_voter_apart(before: Members, after: Members) -> bool:
-    """Return whether ``after`` is a valid membership that differs from ``before``, by at most one voter."""
+    """Return whether ``after`` is a valid new membership that adds or removes at most one voter."""
     possible = len(after.voters) > 0 and not set(after.voters) & set(after.learners)
     return possible and before != after and len(set(before.voters) ^ set(after.voters)) <= 1

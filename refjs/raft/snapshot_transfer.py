@@ -29,7 +29,7 @@ class SnapshotTransfer:
         self.parts = max(1, -(-len(snapshot.data) // size))
         self.sent = 0
         self.held = 0
-        # the chunk count in the most recently received response, which may have arrived out of order
+        # the number of chunks that the follower reported in the last response to arrive, which may be out of date
         self._reported = 0
 
     def part(self, number: int) -> Snapshot:
@@ -38,7 +38,10 @@ class SnapshotTransfer:
         return Snapshot(whole.index, whole.term, whole.members, whole.data[begin : begin + self._size])
 
     def take(self, window: int) -> range:
-        """Return the numbers of the chunks to send now and mark them as sent, keeping at most ``window`` in flight."""
+        """Return the numbers of the next snapshot chunks to send, so that at most ``window`` are in flight.
+
+        The returned chunks are marked as sent.
+        """
         due = range(self.sent, min(self.parts, self.held + window))
         self.sent = max(self.sent, due.stop)
         return due
@@ -52,11 +55,11 @@ class SnapshotTransfer:
         return more
 
     def again(self) -> None:
-        """Treat all unacknowledged chunks as lost so that they are sent again.
+        """Treat all unacknowledged snapshot chunks as lost so that they are sent again.
 
-        If the last response reported fewer chunks than an earlier response, the follower has restarted and lost chunks.
-        If the last response reported all chunks, the follower's final acknowledgement was lost. Resending the last
-        chunk then triggers a new acknowledgement.
+        If the follower's last response reported fewer chunks than an earlier response, the follower has restarted and
+        lost chunks. If the follower has reported all chunks but the transfer is still open, the follower's final
+        acknowledgement was lost. Resending the last chunk makes the follower repeat its final acknowledgement.
         """
         self.sent = self.held = min(self._reported, self.parts - 1)
 

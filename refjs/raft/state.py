@@ -102,15 +102,18 @@ class State:
         self.is_new_group = recovered.is_new_group
         """Whether the log is empty because the group was just created, rather than because data was lost."""
         self.catch_up_target = (0, 0)
-        """The (term, index) that a server's log must reach after a disk loss, or (0, 0) until a leader sends it."""
+        """The term and index that this server's log must reach to recover from a disk loss.
+
+        The catch-up target is (0, 0) until the server receives a commit index from a leader.
+        """
         # Durability tracking.
         self.outbox = Outbox()
         self.durable = self.memory_log.last_index
-        self.unsynced: list[tuple[int, int]] = []  # each pending fsync ticket and the last index it covers
+        self.unsynced: list[tuple[int, int]] = []  # each pending fsync, with the last log index it covers
         self.hard_state_ticket = 0
-        self.opening_ticket = 0  # the server ignores messages until this fsync ticket completes
-        # Election and leader state.
-        # A vote request that was deferred because the leader still seemed active. Fingerprints omit this field.
+        self.opening_ticket = 0  # the startup fsync, which must complete before any message is handled
+        # Election and leader state. ``early`` holds a vote request that was deferred because the leader still seemed
+        # active. The state's fingerprint omits the deferred vote request.
         self.early: RequestVote | None = None
         self.votes: dict[ServerId, bool] = {}  # for each granted vote, whether the voter may have lost its log
         self.progress: dict[ServerId, Progress] = {}
@@ -125,8 +128,8 @@ class State:
     def _adopt_term_of_log(self) -> None:
         """Raise the current term to the term of the last log entry if necessary.
 
-        A crash may have lost the hard state record for that term. In that case, the server never sent a vote in that
-        term.
+        A crash can preserve a log entry but lose the record of the term in which the entry was written. If the record
+        of a term never became durable, the server cannot have sent a vote in that term.
         """
         if self.memory_log.last_term > self.hard_state.term:
             self.hard_state = HardState(self.memory_log.last_term, NOBODY, self.hard_state.fence)
@@ -152,7 +155,7 @@ class State:
         return self.memory_log.last_index if self.config.rules.ack_before_sync else self.durable
 
     def whole(self) -> Snapshot:
-        """Return a full snapshot to send to a follower. Raise ``DiskError`` if no such snapshot exists."""
+        """Return a full snapshot to send to a follower. Raise ``DiskError`` if no full snapshot is available."""
         if self.offered is not None:
             return self.offered
         if self.snapshot is None:
@@ -165,7 +168,7 @@ class State:
         self.election_at = self.now + self.election_timeout
 
     def set_hard_state(self, hard_state: HardState) -> None:
-        """Store a new term, vote or fence. All later messages are held until the change is durable."""
+        """Store a new term, vote or voting restriction, and hold later messages until the change is durable."""
         assert hard_state.term >= self.hard_state.term, "the current term must not decrease"
         self.hard_state = hard_state
         self.store.save_hard_state(hard_state)
@@ -198,7 +201,7 @@ class State:
         self.outbox.send(message, after)
 
     def _ticket_of(self, index: int) -> int:
-        """Return the pending fsync ticket that will make the log durable up to ``index``."""
+        """Return the number of the pending fsync that will make the log durable up to ``index``."""
         for ticket, last_index in self.unsynced:
             if last_index >= index:
                 return ticket
@@ -245,7 +248,7 @@ class State:
         self.note_unsynced(snapshot.index)
 
     def renew(self, snapshot: Snapshot) -> None:
-        """Replace the state machine with ``snapshot``, which matches the log, and keep the later entries."""
+        """Replace the state machine's data with ``snapshot``, and keep the log entries after the snapshot."""
         assert self.applied <= snapshot.index <= self.memory_log.last_index
         self.store.save_snapshot(snapshot, self.memory_log.slice(snapshot.index + 1, self.memory_log.last_index))
         self.snapshot, self.restoring = self.store.kept(snapshot), snapshot
@@ -261,11 +264,11 @@ class State:
         self.outbox.done(ticket, self.term)
 
     def fence_off(self) -> None:
-        """Fence this server and move to a new term, because entries acknowledged in earlier terms may be lost."""
+        """Move to a new term and stop voting, because this server may have lost entries that it acknowledged."""
         self.set_hard_state(HardState(self.term + 1, NOBODY, self.term + 1))
 
     def fence_off_for_good(self) -> None:
-        """Fence this server until an operator replaces it, because its last vote is unknown."""
+        """Stop this server from voting until an operator replaces it, because the record of its last vote is lost."""
         self.set_hard_state(HardState(self.term, NOBODY, U64_MAX))
 
     def fork(self, store: Store) -> State:
@@ -301,7 +304,7 @@ class State:
         return copy
 
     def fingerprint(self) -> tuple[object, ...]:
-        """Return a hashable value that identifies the state, excluding timers and output already returned."""
+        """Return a hashable value that identifies the Raft state, excluding timers and messages already sent."""
         done = self.outbox.synced
         return (
             self.hard_state.term,

@@ -15,7 +15,7 @@ from refjs.types.units import Seq
 
 
 def go_on_without_lost(replica: Replica) -> str:
-    """Remove lost messages from the replica's schedules and consumers.
+    """Remove all references to lost messages from the stream's message schedules and consumers.
 
     Return a description of the loss, or an empty string if no messages were lost.
     """
@@ -39,7 +39,7 @@ def recount(replica: Replica) -> None:
 
 
 def _ranges(store: MessageStore) -> str:
-    """Format the sequence ranges that the lost index pages covered."""
+    """Format the ranges of stream sequences that were lost with the damaged parts of the index."""
     ranges: list[tuple[Seq, Seq]] = []
     for first in store.lost:
         joins = ranges and ranges[-1][1] == first - 1
@@ -51,8 +51,9 @@ def _ranges(store: MessageStore) -> str:
 def rebuild(data: bytes, entries: list[bytes], profile: Profile) -> tuple[Replica, str]:
     """Rebuild a replica from the truncated snapshot ``data`` and the log ``entries`` that follow the snapshot.
 
-    Return the replica and a description of the loss. A snapshot stores consumers after messages, so only the consumers
-    that ``entries`` create are recovered. Raise ``CorruptData`` if even the stream's configuration is unreadable.
+    Return the replica and a description of the loss. Consumers are stored at the end of a snapshot, so a truncated
+    snapshot has lost all of them. Only consumers that were created after the snapshot are recovered. Raise
+    ``CorruptData`` if even the stream's configuration is unreadable.
     """
     reader = Reader(data)
     revision, restoring = reader.u64(), reader.flag()

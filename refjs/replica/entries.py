@@ -1,7 +1,7 @@
 """The log entries of a stream's replication group, which cover both the stream and its consumers.
 
-A stream and its consumers share one log (docs/decisions/0003). As a result, a consumer can never be ahead of its stream
-(R12), and every replica makes retention decisions at the same log position.
+A stream and its consumers share one log (docs/decisions/0003). Because of the shared log, a consumer can never be ahead
+of its stream (R12), and every replica makes retention decisions at the same log position.
 """
 
 from __future__ import annotations
@@ -34,10 +34,10 @@ from refjs.types.units import Nanos, Seq
 
 @final
 class Adopt:
-    """Apply a ``revision`` of the stream's configuration from the metadata. The first ``Adopt`` creates the stream.
+    """A log entry that applies a new ``revision`` of the stream's configuration from the cluster metadata.
 
-    ``config`` is in the canonical encoding of ``types.plain``. The entry has no effect unless its revision is newer
-    than the current revision.
+    The first ``Adopt`` entry in a log creates the stream. ``config`` is in the canonical encoding of ``types.plain``.
+    An ``Adopt`` entry has no effect unless its revision is newer than the stream's current revision.
     """
 
     __slots__ = ("config", "revision", "timestamp")
@@ -70,11 +70,13 @@ class Publishes:
 
 @final
 class RestorePart:
-    """One part of a backup, applied before the first ``Adopt`` entry creates the restored stream (STR-RST-003).
+    """A log entry that holds one part of a backup from which a stream is being restored (STR-RST-003).
 
-    The messages are stored unchanged, and the stream's sequence continues after ``last_seq``. ``consumers`` holds the
-    canonical encoding of each consumer (``consumer.snapshot``), whose ``num_pending`` is recomputed. ``more`` is true
-    if another part follows. If the server stops before the last part, the stream is created empty.
+    All parts of the backup are applied before the first ``Adopt`` entry creates the stream. The restored messages are
+    stored unchanged, and the stream's sequence continues after ``last_seq``. ``consumers`` holds the encoded state of
+    each consumer in the backup (``consumer.snapshot``). The ``num_pending`` of each restored consumer is recomputed.
+    ``more`` is true if another part of the backup follows. If the server stops before the last part of the backup is
+    applied, the stream is created empty.
     """
 
     __slots__ = ("consumers", "last_seq", "messages", "more", "timestamp")
@@ -115,7 +117,7 @@ class DeleteConsumer:
 class ReleaseForConsumer:
     """One step of deleting a consumer: remove the messages in ``[start, end)`` that no other consumer needs.
 
-    The consumer ``name`` exists until the ``DeleteConsumer`` entry that follows the last step.
+    The consumer itself is deleted by a separate ``DeleteConsumer`` entry after its messages have been removed.
     """
 
     __slots__ = ("end", "name", "start")
@@ -128,7 +130,7 @@ class ReleaseForConsumer:
 
 @final
 class RemoveUnneeded:
-    """One step of a change to interest retention: remove the messages in ``[start, end)`` that no consumer needs."""
+    """One step of switching to interest retention: remove the messages in ``[start, end)`` that no consumer needs."""
 
     __slots__ = ("end", "start")
 
@@ -186,7 +188,7 @@ class GroupCodec:
 
     def __init__(self) -> None:
         self.publishes = PublishEncoder(varint(_STREAM))
-        """A faster encoder for callers that already know that an entry is a publish, as nearly all entries are."""
+        """A faster encoder for publish entries, which make up nearly all of a stream's log."""
         self._in_a_row = PublishEncoder(b"")
 
     def encode(self, entry: GroupEntry) -> bytes:

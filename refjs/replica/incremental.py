@@ -1,12 +1,13 @@
-"""Incremental work on a follower: computing a consumer's ``num_pending`` in short steps.
+"""Computing a consumer's ``num_pending`` on a follower in short steps.
 
-Creating or resetting a filtered consumer can require a count of a million messages, which would block the server
-(docs/decisions/0030).  A follower does not need the result immediately, because no log entry depends on
-``num_pending`` and only the leader reports it.  The follower therefore applies the entry first and counts afterwards.
+Creating or resetting a filtered consumer can require counting a million messages, which would block the server
+(docs/decisions/0030). A follower does not need ``num_pending`` immediately, because no log entry depends on the value
+and only the leader reports it. A follower therefore creates or resets the consumer first and counts the pending
+messages in the background.
 
-Until a count is finished, ``Consumer.num_pending`` holds only the changes since the count began, and it can be
-negative.  ``LateCounts.num_pending`` returns the true value at any time, and snapshots use it.  A follower finishes
-all counts before it becomes the leader.
+While the background count is running, ``Consumer.num_pending`` holds only the change since the count began, which can
+be negative. ``LateCounts.num_pending`` returns a consumer's true number of pending messages at any time, and snapshots
+store that number. A follower finishes counting the pending messages of all consumers before it becomes the leader.
 """
 
 from __future__ import annotations
@@ -23,11 +24,17 @@ from refjs.types.message import StoredMessage
 
 @final
 class LateCounts:
-    """The unfinished ``num_pending`` counts. Each count covers the messages that the stream held when it began."""
+    """The background counts of ``num_pending`` that are still in progress.
+
+    Each background count covers the messages that the stream held when the count began.
+    """
 
     def __init__(self) -> None:
         self.are_allowed = False
-        """Whether counts may be deferred. The host sets this flag while it is a follower that schedules ``step``."""
+        """Whether ``num_pending`` may be counted in the background, which is allowed only on a follower.
+
+        The stream's host sets this flag only while it calls ``step`` regularly to advance the counts.
+        """
         self.tallies: dict[Consumer, Tally] = {}
 
     def begin(self, store: MessageStore, consumer: Consumer) -> None:
@@ -35,23 +42,27 @@ class LateCounts:
         self.tallies[consumer] = new_tally(store, consumer.filters, consumer.next_seq)
 
     def forget(self, consumer: Consumer) -> None:
-        """Cancel the count of a consumer that was deleted, or whose ``num_pending`` is being replaced."""
+        """Stop counting a consumer's pending messages, because it was deleted or ``num_pending`` is being reset."""
         self.tallies.pop(consumer, None)
 
     def removed(self, message: StoredMessage) -> None:
-        """Count a message that was removed before the scan reached it, because the consumer subtracts that message."""
+        """Adjust the background counts of ``num_pending`` for a message that was removed from the stream.
+
+        A consumer always subtracts a removed message from ``num_pending``. If the background count has not reached the
+        removed message yet, the count must add 1 to compensate.
+        """
         for tally in self.tallies.values():
             if tally.next <= message.seq < tally.end and message.subject in tally.subjects:
                 tally.count += 1
 
     def step(self, store: MessageStore) -> None:
-        """Advance the oldest count by one step. At least one count must be in progress."""
+        """Advance the oldest background count of ``num_pending`` by one step. At least one must be in progress."""
         consumer = next(iter(self.tallies))
         if not count_step(store, self.tallies[consumer]):
             consumer.num_pending += self.tallies.pop(consumer).count
 
     def num_pending(self, store: MessageStore, consumer: Consumer) -> int:
-        """Return the consumer's true ``num_pending``, without advancing its count."""
+        """Return the consumer's true ``num_pending``, without advancing the background count."""
         tally = self.tallies.get(consumer)
         return consumer.num_pending + (0 if tally is None else _total(store, tally, use_tally=False))
 
@@ -63,6 +74,6 @@ class LateCounts:
 
 
 def _total(store: MessageStore, tally: Tally, *, use_tally: bool) -> int:
-    """Return the final count that ``tally`` will reach. ``use_tally`` is passed on to ``count_from``."""
+    """Return the number of matching messages that the background count ``tally`` will have found when it ends."""
     from_next = count_from(store, tally.patterns, tally.next, use_tally=use_tally)
     return tally.count + from_next - count_from(store, tally.patterns, tally.end, use_tally=use_tally)

@@ -12,8 +12,8 @@ from refjs.types.units import Nanos, Subject
 class Move:
     """A stream move that is in progress.
 
-    The move started at the time ``began``. Before the move, the stream had the configuration ``config`` and was on the
-    servers in ``origin``.
+    ``began`` is the time at which the move started. ``config`` and ``origin`` are the stream's configuration and
+    servers from before the move.
     """
 
     __slots__ = ("began", "config", "origin")
@@ -29,7 +29,8 @@ class Upload:
     """The pending upload of a backup from which a stream will be restored.
 
     ``reply`` is the subject on which the client waits for the response to its restore request. ``subject`` is the
-    subject that receives the backup. ``client`` describes the client in JSON, as it appears in advisories.
+    subject to which the client sends the backup. ``client`` is the JSON description of the client that appears in
+    advisories.
     """
 
     __slots__ = ("client", "reply", "subject")
@@ -45,10 +46,10 @@ class AssignStream:
     """Assign a stream in ``account`` to the servers ``peers``, which host it as the replication group ``group``.
 
     - ``config`` is the stream's configuration in canonical encoding.
-    - ``reply`` is the reply subject of the create request. The stream's first leader sends the response.
-    - ``revision`` counts the configurations that the stream has had.
-    - ``initial_members`` lists the group's original members, until the group's own log defines the membership.
-    - ``move`` is set until the group has exactly the members in ``peers``.
+    - ``reply`` is the reply subject of the create request. The stream's first leader responds to the create request.
+    - ``revision`` increases whenever the stream's configuration or placement changes.
+    - ``initial_members`` lists the Raft group's founding members, and is emptied after the first completed move.
+    - ``move`` is set while the stream is moving to the servers in ``peers``.
     - ``upload`` is set for a restored stream, which is created only after its backup has arrived (STR-RST-004).
 
     If two entries create the same stream, the first entry wins.
@@ -95,7 +96,10 @@ class AssignStream:
         self.move = move
         self.upload = upload
         self.term = 0
-        """The Raft term in which the membership was last finalized. New members ignore leaders of earlier terms."""
+        """The Raft term in which the stream's last membership change completed.
+
+        A server that joins the stream's Raft group ignores leaders from before the last completed membership change.
+        """
 
     @property
     def label(self) -> str:
@@ -107,16 +111,19 @@ class AssignStream:
         return self._with(config, revision, self.peers, self.initial_members, self.move)
 
     def moved_to(self, peers: list[str], config: bytes, began: Nanos) -> AssignStream:
-        """Return the next revision, assigned to ``peers``. The old servers keep their replicas until the move ends."""
+        """Return the next revision of the assignment, which moves the stream to the servers ``peers``.
+
+        The stream's old servers keep their replicas until the move is complete.
+        """
         before = Move(self.peers, self.config, began) if self.move is None else self.move
         origin = before.origin + [peer for peer in self.peers if peer not in before.origin]
         move = Move(origin, before.config, before.began)
         return self._with(config, self.revision + 1, peers, self.initial_members, move)
 
     def finalized(self, term: int) -> AssignStream:
-        """Return the assignment after the group has reached its assigned membership.
+        """Return the stream's assignment as it is once the move to the new servers is complete.
 
-        The group's own log then defines the members, and the servers that left the group may delete their replicas.
+        After a move, the stream's own Raft log defines its members, and the old servers may delete their replicas.
         """
         final = self._with(self.config, self.revision, self.peers, [], None)
         final.term = max(term, self.term)
@@ -150,7 +157,7 @@ class AssignStream:
 
 @final
 class ReassignStream:
-    """Change the configuration or the servers of the stream that ``group`` hosts.
+    """Change the configuration or the servers of the stream that the Raft group ``group`` hosts.
 
     If ``update`` is false, ``config`` is the configuration that the stream already has. ``reply`` is the reply subject
     of the client's request, and the stream's leader sends the response. ``peers`` lists the servers that host the
@@ -184,13 +191,13 @@ class ReassignStream:
         self.peers = [] if peers is None else peers
         self.timestamp = timestamp
         self.basis = 0
-        """The revision on which this change is based.
+        """The revision of the stream's assignment on which this change is based, or 0 for an unconditional change.
 
-        The change applies only to that revision, unless the value is 0.
+        A conditional change is ignored if the stream's assignment has a different revision by the time it is applied.
         """
 
     def applied_to(self, known: AssignStream) -> AssignStream:
-        """Return the assignment that results from applying this entry to ``known``."""
+        """Return the stream assignment that results from applying this entry to the assignment ``known``."""
         if self.peers and self.peers != known.peers:
             return known.moved_to(self.peers, self.config, self.timestamp)
         return known.succeeded_by(self.config, known.revision + 1 if self.update else known.revision)
@@ -198,7 +205,10 @@ class ReassignStream:
 
 @final
 class FinalizeStream:
-    """Record that the stream's group has reached the membership of assignment ``revision``, as reported in ``term``."""
+    """Record that a stream's Raft group now has exactly the members that assignment ``revision`` lists.
+
+    ``term`` is the Raft term of the stream leader that reported the completed membership change.
+    """
 
     __slots__ = ("account", "group", "name", "revision", "term")
 
@@ -218,7 +228,7 @@ class FinalizeStream:
 class RemoveStream:
     """Delete the stream ``name`` in ``account``.
 
-    If ``group`` is set, the entry applies only to a stream in that group.
+    If ``group`` is set, the stream is deleted only if it belongs to that Raft group.
     """
 
     __slots__ = ("account", "group", "name")
@@ -299,7 +309,10 @@ class MetadataCodec:
 
 
 def write_assignments(assignments: list[AssignStream]) -> bytes:
-    """Encode the metadata state canonically. Reply subjects are omitted, because those requests were answered."""
+    """Encode all stream assignments canonically, for a snapshot of the metadata.
+
+    Reply subjects are omitted from the snapshot, because the create requests have already been answered.
+    """
     codec, writer = MetadataCodec(), Writer()
     for each in assignments:
         writer.blob(codec.encode(each.succeeded_by(each.config, each.revision)))
@@ -333,7 +346,7 @@ def _write_kind(writer: Writer, entry: AssignStream) -> None:
 
 
 def _write_move(writer: Writer, entry: AssignStream) -> None:
-    """Write the group's initial members and its move. Both are omitted if the membership has never changed."""
+    """Encode a stream's founding members and any move in progress, unless its servers have never changed."""
     if entry.initial_members == entry.peers and entry.move is None:
         return
     writer.texts(entry.initial_members)

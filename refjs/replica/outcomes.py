@@ -61,7 +61,7 @@ GroupOutcome: TypeAlias = Outcome | PublishOutcomes | BatchStored | Applied | Co
 
 
 def replaces_others(outcome: GroupOutcome) -> bool:
-    """Return whether the outcome includes a rollup, which counts as a purge of the replaced messages (STR-ROL-004)."""
+    """Return whether a publish performed a rollup, which consumers treat like a purge (STR-ROL-004)."""
     if isinstance(outcome, Stored):
         return outcome.rolled_up != b""
     return outcome.replaced if isinstance(outcome, BatchStored) else isinstance(outcome, Skipped) and outcome.empties

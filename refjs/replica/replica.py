@@ -89,7 +89,8 @@ class Replica:
         self.profile = profile
         self.stream = Stream(config, created, profile, body_store)
         self.revision = 0
-        """The revision of the stream's metadata assignment that is in effect, or 0 before the first ``Adopt`` entry."""
+        """The revision of the stream's configuration that this replica has applied, or 0 before the stream is created.
+        """
         self.restoring = False
         """Whether a restore is in progress and more parts of the backup are expected."""
         self.positions = Positions()
@@ -100,11 +101,14 @@ class Replica:
         self._strayed: dict[str, Consumer] = {}
         self.late_counts = LateCounts()
         self.terminated: list[tuple[str, Delivery | None]] = []
-        """Deliveries that ended because their message was removed. The leader drains this list to send advisories."""
+        """The pending deliveries that ended because their message was removed from the stream.
+
+        The leader drains the ``terminated`` list to publish advisories.
+        """
         self.erased: list[StoredMessage] = []
-        """Securely deleted messages. The log's owner drains this list and overwrites the messages on disk."""
+        """The securely deleted messages that must still be overwritten on disk."""
         self.is_emptied = False
-        """Whether a purge has emptied the stream, even if new messages followed. The log's owner resets this flag."""
+        """Whether a purge has emptied the stream since the log was last flushed, even if new messages followed."""
 
     # -- applying -----------------------------------------------------------------------------------------------
 
@@ -168,7 +172,7 @@ class Replica:
         return outcome
 
     def _notify_published(self, outcome: Outcome, consumers: tuple[Consumer, ...]) -> None:
-        """Update the consumers after a message was stored, or after a skipped rollup emptied the stream."""
+        """Update the consumers after a publish that stored a message or that emptied the stream with a rollup."""
         if isinstance(outcome, Stored):
             self._notify_stored(outcome, consumers)
         elif isinstance(outcome, Skipped) and outcome.empties:
@@ -200,7 +204,7 @@ class Replica:
         if not self.positions.follows(entry):
             return Unexpected()
         seq = entry.seq if entry.key == MIRROR else 0
-        if seq and seq <= stream.store.last_seq:  # A purge moved the mirror past this message (STR-PRG-005).
+        if seq and seq <= stream.store.last_seq:  # A purge skipped this sequence (STR-PRG-005).
             self.positions.note(entry)
             return Removed(0)
         consumers = self.interested(message.subject)
@@ -221,7 +225,10 @@ class Replica:
         return BatchStored([self._publish(message, checked=True) for message in entry.messages])
 
     def _notify_purged(self, pattern: Subject) -> None:
-        """Advance the consumers that a purge of ``pattern`` affects. An empty pattern matches all (CON-PRG-003)."""
+        """Move consumers past the messages that a purge of ``pattern`` removed (CON-PRG-003).
+
+        An empty ``pattern`` means that the purge applied to all subjects.
+        """
         store = self.stream.store
         for consumer in self.consumers.values():
             filters = consumer.filters or _EVERYTHING
@@ -239,7 +246,7 @@ class Replica:
                 self.late_counts.removed(message)
             for consumer in self._concerned(message.subject):
                 delivery = consumer.removed(message, self.stream.timestamp, purged=purged)
-                if delivery is not None:  # None wakes the consumer without an advisory (CON-PRG-004).
+                if delivery is not None:  # A None delivery causes no advisory (CON-PRG-004).
                     self.terminated.append((consumer.name, delivery if consumer.wants(message.subject) else None))
 
     def _notify_marked(self, markers: list[Stored]) -> None:
@@ -292,7 +299,7 @@ class Replica:
         return outcome
 
     def _begin_as(self, config: StreamConfig) -> None:
-        """Replace the stream with a new one that uses ``config``, if it has not been used yet (STR-CFG-022).
+        """Recreate the stream with ``config`` if the stream is still empty and unused (STR-CFG-022).
 
         A server opens a replica with the current configuration from the metadata, but the replica's log may begin with
         a much older configuration.
@@ -303,7 +310,7 @@ class Replica:
             self.stream = Stream(config, stream.created, self.profile, stream.store.body_store)
 
     def _restore_part(self, entry: RestorePart) -> Outcome:
-        if not self.restoring and self.stream.config.first_seq:  # A backup has its own sequences.
+        if not self.restoring and self.stream.config.first_seq:  # Keep the backup's sequence numbers.
             self._begin_as(replace(self.stream.config, first_seq=0))
         self.restoring = entry.more
         restore_messages(self.stream, entry.messages, entry.last_seq, entry.timestamp)
@@ -322,7 +329,7 @@ class Replica:
     def _adopt(self, entry: Adopt) -> Outcome:
         if entry.revision <= self.revision:
             return Removed(0)
-        if not self.revision:  # The first revision is not applied as an update, so restored messages are kept.
+        if not self.revision:  # Set the initial configuration directly, to keep any restored messages.
             config = decode_stream_config(entry.config)
             self._begin_as(config)
             self.stream.config = config
@@ -391,7 +398,7 @@ class Replica:
         self._note_strayed(consumer)
 
     def _recount(self, consumer: Consumer) -> None:
-        """Recompute the consumer's ``num_pending``. A large count is done incrementally if that is allowed."""
+        """Recompute the consumer's ``num_pending``. A follower may count a large stream in the background."""
         store, late = self.stream.store, self.late_counts
         late.forget(consumer)
         consumer.num_pending = len(consumer.first)
@@ -401,7 +408,7 @@ class Replica:
             consumer.num_pending += count_from(store, consumer.filters, consumer.next_seq)
 
     def finish_counts(self) -> None:
-        """Finish the incremental counts, so that the ``num_pending`` of every consumer can be read directly."""
+        """Finish all background counts of ``num_pending``, so that every consumer's value is exact."""
         self.late_counts.finish(self.stream.store)
 
     def _note_strayed(self, consumer: Consumer) -> None:
@@ -423,7 +430,7 @@ class Replica:
         return Removed(before - len(store))
 
     def _remove_unneeded(self, entry: RemoveUnneeded) -> Removed:
-        """Remove the messages in one sequence range that a change to interest retention would remove."""
+        """Remove the messages in one sequence range that no consumer needs, when switching to interest retention."""
         before, all_go = len(self.stream.store), not self.consumers
         messages = self.stream.store.between(entry.start, entry.end, lambda each: all_go or bool(self.interested(each)))
         retention.remove_acked(self.stream, messages, self.interested)
@@ -456,7 +463,7 @@ class Replica:
         return applied
 
     def _still_there(self, entry: ConsumerEntry) -> ConsumerEntry:
-        """Drop from a ``Deliver`` entry the messages that were removed after the entry was proposed."""
+        """Filter out of a ``Deliver`` entry any messages that the stream removed after the entry was proposed."""
         if isinstance(entry, Deliver):
             store = self.stream.store
             for seq in entry.seqs:
@@ -482,10 +489,10 @@ class Replica:
         return consumers if len(consumers) < 2 else tuple(dict.fromkeys(consumers))  # noqa: PLR2004
 
     def without(self, name: str) -> retention.Interested:
-        """Return a function like ``interested`` that excludes the consumer ``name``.
+        """Return a function that lists the consumers interested in a subject, excluding the consumer ``name``.
 
-        The function is meant to be called for a very large number of subjects, and returns the consumers in no
-        particular order.
+        The returned function is optimized to be called for a very large number of subjects, and lists the consumers in
+        no particular order.
         """
         others = tuple([each for each in self.consumers.values() if each.name != name])
         if not any(each.filters for each in others):
@@ -510,12 +517,12 @@ class Replica:
 
     @staticmethod
     def revision_in(data: bytes) -> int:
-        """Return the revision in ``data``, which must be the output of ``snapshot``."""
+        """Return the stream's configuration revision from ``data``, which is a full snapshot of a replica."""
         return Reader(data).u64()
 
     @staticmethod
     def revision_in_index(data: bytes) -> int:
-        """Return the revision in ``data``, which must be the output of ``index``."""
+        """Return the stream's configuration revision from ``data``, which is a checkpoint from ``index``."""
         reader = Reader(data)
         reader.u64()
         return reader.u64()
@@ -528,9 +535,10 @@ class Replica:
         return cls._of(revision, read_stream(reader, profile, body_store), reader, restoring=restoring)
 
     def index(self) -> bytes:
-        """Return the state without the messages, as a checkpoint for ``from_index``.
+        """Return a checkpoint of the replica that holds the disk locations of messages instead of their bodies.
 
-        Unlike ``snapshot``, this method spills every message to the body store and finishes the incremental counts.
+        ``from_index`` rebuilds a replica from the checkpoint. Unlike ``snapshot``, the ``index`` method writes every
+        message to disk and finishes all background counts of ``num_pending``.
         """
         writer = Writer()
         writer.u64(_INDEX_VERSION)
@@ -568,7 +576,7 @@ class Replica:
 
     @classmethod
     def _of(cls, revision: int, stream: Stream, reader: Reader, *, restoring: bool) -> Replica:
-        """Build a replica from ``stream`` and from the consumers and copy positions that follow in ``reader``."""
+        """Build a replica from ``stream``, reading its consumers and mirror or source positions from ``reader``."""
         replica = cls(stream.config, stream.created, stream.profile)
         replica.revision = revision
         replica.restoring = restoring

@@ -36,7 +36,7 @@ def acknowledged(stream: Stream, seqs: list[Seq], interested: Interested) -> Non
 def kept_for(stream: Stream, consumer: Consumer) -> list[StoredMessage]:
     """Return the messages that interest retention keeps for ``consumer``, regardless of other consumers.
 
-    These messages are candidates for removal when the consumer's filters or position change.
+    A message that is kept for a consumer may become removable when the consumer's filters or position change.
     """
     if stream.config.retention is not Retention.INTEREST:
         return []
@@ -51,8 +51,8 @@ def unneeded(
     The search stops early, with an unsorted result, after it finds more than ``most`` messages. Messages that match no
     consumer's filter are included only if ``unwanted`` is true.
 
-    A message that a consumer has not reached yet is always needed. The search skips such messages, so their number does
-    not affect its cost.
+    A message that an interested consumer has not received yet is always needed. The search never visits undelivered
+    messages, so a large backlog does not slow it down.
     """
     found: list[StoredMessage] = []
     for chain in stream.store.subjects.values.values():
@@ -75,26 +75,30 @@ def _by_seq(message: StoredMessage) -> Seq:
 
 
 def consumer_deleted(stream: Stream, interested: Interested, *, was_last: bool) -> None:
-    """Remove the messages that were kept only for a deleted consumer, including messages that a reset skipped."""
+    """Remove the messages that an interest stream kept only for a consumer that has now been deleted.
+
+    Messages that were skipped by a consumer reset are removed too.
+    """
     if stream.config.retention is not Retention.INTEREST:
         return
     if was_last:
         stream.empty()
-        stream.store.pass_over(stream.store.last_seq + 1)  # Until this call, a new stream has a first sequence of 0.
+        stream.store.pass_over(stream.store.last_seq + 1)  # Move a new stream's first sequence from 0 to 1.
     else:
         for message in unneeded(stream, interested):
             stream.remove(message.seq)
 
 
 def becomes_interest(before: Retention, after: Retention) -> bool:
-    """Return whether this change of retention removes the messages that no consumer needs."""
+    """Return whether the retention policy is changing from limits to interest, which removes unneeded messages."""
     return before is Retention.LIMITS and after is Retention.INTEREST
 
 
 def changed(stream: Stream, before: Retention, interested: Interested, *, has_consumers: bool) -> None:
     """Apply a change of retention policy.
 
-    If the stream has consumers, messages that match none of their filters are kept until a consumer is deleted.
+    When a stream with consumers switches to interest retention, messages that match no consumer's filter are kept until
+    a consumer is deleted.
     """
     if becomes_interest(before, stream.config.retention):
         for message in unneeded(stream, interested, unwanted=not has_consumers):

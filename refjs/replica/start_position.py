@@ -26,7 +26,7 @@ def find_start(stream: Stream, config: ConsumerConfig, now: Nanos) -> Start:
 
 
 def start_to_count_from(stream: Stream, config: ConsumerConfig, now: Nanos) -> Seq:
-    """Return the start sequence that ``find_start`` would choose if counting from it is expensive, or else 0."""
+    """Return a new consumer's start sequence if counting its pending messages is expensive, or else 0."""
     filters = patterns_of(config)
     if not filters or config.deliver_policy is DeliverPolicy.LAST_PER_SUBJECT:
         return 0
@@ -63,9 +63,10 @@ def start_seq(stream: Stream, config: ConsumerConfig, now: Nanos) -> Seq:
 
 
 def _first_since(store: MessageStore, filters: list[Subject], seq: Seq) -> Seq:
-    """Return the start sequence for a start time: the later of ``seq`` and the first matching message.
+    """Return the start sequence of a consumer that starts by time: ``seq`` or its first matching message, if later.
 
-    If the first matching message is the stream's last message, return ``seq``, as nats-server does.
+    If the first message that matches the consumer's filters is the stream's last message, return ``seq``, as
+    nats-server does.
     """
     found = next_matching(store, filters, store.first_seq)
     return seq if found is None or found.seq == store.last_seq else max(found.seq, seq)

@@ -14,10 +14,10 @@ from refjs.stream.copied import Copied
 from refjs.stream.entries import Publish
 
 MARK: Final = Struct("<Q")
-"""The prefix of every record's data.
+"""The 8-byte prefix of every record in a stream's segment files.
 
-For a log entry, the prefix is the stream's last sequence before the entry. For a loose record, the prefix is the
-location of the record from which it was derived, or 0.
+The prefix of a log entry is the stream's last sequence before the entry. The prefix of a separately stored message body
+is the disk location of the record that the body was derived from, or 0.
 """
 _NO_ORIGIN: Final = MARK.pack(0)
 _OVERHEAD: Final = 40
@@ -26,7 +26,10 @@ _OVERHEAD: Final = 40
 
 @final
 class StreamBodies(BodyStore):
-    """The body store of a stream whose log is ``segments``. Most bodies stay inside their original log entries."""
+    """The body store of a stream whose log is stored in ``segments``.
+
+    Most message bodies are not stored a second time, but are read directly from the log entry that published them.
+    """
 
     def __init__(self, segments: Segments) -> None:
         self.segments = segments
@@ -67,7 +70,10 @@ class StreamBodies(BodyStore):
         self.segments.usage.release_all()
 
     def erase(self, location: int) -> None:
-        """Overwrite the body at ``location`` and the record it was derived from. Do nothing if the body is lost."""
+        """Overwrite the message body at ``location``, and also the original record if the body is a modified copy.
+
+        Do nothing if the message body is unreadable.
+        """
         try:
             index, data = self.segments.read(location)
         except (LostBodyError, WrongKey):

@@ -1,8 +1,8 @@
 """The directory of a stream on a standalone server. The directory name identifies the encryption key, if any.
 
-A stream that was written by an earlier version or with a previous key is copied to its new directory. While a directory
-is being written or removed, it is marked as unfinished and its contents are ignored. An unmarked directory is never
-removed without being read first.
+A stream that was written by an earlier release or with a previous encryption key is copied to a new directory. While a
+stream's directory is being copied or removed, it contains an "unfinished" marker file and its contents are ignored. A
+directory without the "unfinished" marker is never removed before its contents have been read.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ _KEPT: Final = "kept"
 
 
 def encrypted_groups(disk: Disk) -> Container[str]:
-    """Return the groups that have encrypted files on ``disk``."""
+    """Return the group names of the streams that have encrypted files on ``disk``."""
     directories = {name.rpartition("/")[0].removeprefix("streams/") for name in disk.list("streams/")}
     return {directory.rpartition("~")[0] for directory in directories if "~" in directory}
 
@@ -43,8 +43,9 @@ class StreamFiles:
     def open(self, config: StreamConfig, profile: Profile, encrypted: Callable[[], Container[str]]) -> StreamLog:
         """Open the stream's log, or create it if it does not exist.
 
-        ``encrypted`` returns the groups that have files encrypted with any key. Raise ``WrongKey`` if the stream needs
-        a different key, and ``NotAllowed`` if a file lacks read or write permission. Neither error changes the disk.
+        ``encrypted`` is a function that returns the group names of all streams with encrypted files. Raise ``WrongKey``
+        if the stream needs a different key, and ``NotAllowed`` if a file lacks read or write permission. If
+        ``WrongKey`` or ``NotAllowed`` is raised, no file has been modified.
         """
         self._look_at_files()
         if not self._is_there(self._keys.current):
@@ -128,21 +129,21 @@ class StreamFiles:
         return log
 
     def _finish(self, log: StreamLog) -> None:
-        """Fsync the new directory, and then remove its unfinished marker."""
+        """Fsync the stream's new directory, and then remove the file that marks the copy as unfinished."""
         log.write()
         self._disk.sync_now()
         self._disk.remove(f"{self._directory(self._keys.current)}/{_UNFINISHED}")
         self._disk.sync_now()
 
     def _clear_former(self) -> None:
-        """Remove the old directories that were copied, except for directories kept because of unreadable data."""
+        """Remove the stream's directories for previous keys, unless they hold data that could not be copied."""
         for key in self._keys.former:
             files = self._files(key)
             if files and f"{self._directory(key)}/{_KEPT}" not in files:
                 self._clear(key)
 
     def _clear(self, key: str) -> None:
-        """Remove a directory. The directory is marked as unfinished first, and the marker is removed last."""
+        """Remove a stream's directory, marking it as unfinished first so that a partly removed copy is ignored."""
         marker = f"{self._directory(key)}/{_UNFINISHED}"
         files = [name for name in self._files(key) if name != marker]
         if files:

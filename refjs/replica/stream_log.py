@@ -1,13 +1,13 @@
 """The log of a stream on a standalone server, which stores the entries, their messages and the resulting state.
 
-A proposed entry is committed immediately. ``flush`` writes the entry at the end of the event loop turn, before any
-response is sent. Each new segment begins with a checkpoint of the state, so a restart has few entries to replay.
-Segments that are no longer needed are deleted. If a lot of space becomes unused at once, the log reclaims the space
-without waiting for further entries.
+On a standalone server, a proposed entry is committed immediately. ``flush`` writes the new entries at the end of the
+event loop turn, before any response is sent. Each new segment file begins with a checkpoint of the stream's state, so a
+restart has few entries to replay. Segment files that are no longer needed are deleted. If many messages are removed at
+once, the log reclaims their disk space without waiting for further writes.
 
-Each entry is prefixed with the stream's last sequence, so a hole in the log does not shift the sequences of later
-messages. The sequences in the hole are lost and are never reused. The server logs the lost sequences for the operator
-(docs/decisions/0020).
+Each log entry records the stream's last sequence, so losing part of the log does not change the sequences of later
+messages. The sequence numbers of messages in a damaged part of the log are never reused. The server logs the lost
+sequences for the operator (docs/decisions/0020).
 """
 
 from __future__ import annotations
@@ -36,34 +36,44 @@ from refjs.types.profile import Profile
 from refjs.types.units import Nanos, Seq
 
 SEGMENT_MIN: Final = 3 << 20
-"""The minimum size of a full segment, in bytes.
+"""The minimum size in bytes that a segment file reaches before a new segment is started.
 
-Smaller segments would cause too many fsyncs. A restart replays about one segment, whose size is this value or a small
-multiple of the checkpoint size.
+Smaller segments would cause too many fsyncs. A restart replays about one segment, whose size is ``SEGMENT_MIN`` or a
+small multiple of the checkpoint size, whichever is larger.
 """
 _PAGES: Final = 8
 """The number of index pages that are written in one event loop turn."""
 _POSTPONED_MAX: Final = 16
 _MOVED_MIN: Final = 48
 _MOVED_MAX: Final = 256
-"""Compaction moves one message per log entry in each event loop turn, within these lower and upper bounds."""
+"""The lower and upper bounds on the number of messages that compaction moves in one event loop turn.
+
+Within the two bounds, compaction moves one old message for each new log entry.
+"""
 _CHECKPOINTS: Final = 4
-"""A segment grows to this multiple of its checkpoint's size, which keeps the cost of checkpoints low."""
+"""A segment file grows to ``_CHECKPOINTS`` times the size of its checkpoint, which keeps checkpoint costs low."""
 _WASTED: Final = 3
-"""The tolerated unused space, in segments. This much is normal if messages are added and removed at the same rate."""
+"""The amount of unused disk space that a stream tolerates, measured in full segments.
+
+A few segments of unused space are normal if messages are added and removed at the same rate.
+"""
 _STATES_KEPT: Final = 2
 
 
 @final
 class StreamLog(Log[GroupEntry]):
-    """The log of one stream. ``called`` is the stream's name in log messages, and ``replica`` is the log's state."""
+    """The on-disk log of one stream.
+
+    ``called`` is the stream's name as it appears in server log messages. ``replica`` is the stream state that results
+    from applying the log.
+    """
 
     def __init__(self, disk: Disk, directory: str, called: str, cipher: Cipher | None) -> None:
         """Create the log object. The caller must call ``open`` before using the log."""
         self.replica: Replica
         self.lines: list[LogLine] = []
         self.touched: list[StreamLog] = []
-        """The list of logs that need a flush. This log adds itself to the list at most once between flushes."""
+        """The shared list of stream logs that need a flush. Each log appears in the list at most once."""
         self._called = called
         self.is_new = True
         """Whether the stream had no data on disk when the log was opened."""
@@ -73,9 +83,9 @@ class StreamLog(Log[GroupEntry]):
         self._committed: list[tuple[int, GroupEntry]] = []
         self._is_touched = False
         self.has_promised = False
-        """Whether a client will receive a confirmation for an entry that is not flushed yet.
+        """Whether the log holds an unflushed entry for which a client will receive a confirmation.
 
-        Deliveries do not count.
+        Entries that only record deliveries to a consumer do not set this flag.
         """
         self._erased: list[int] = []
         """The locations of the messages that must be overwritten before any response is sent."""
@@ -88,11 +98,10 @@ class StreamLog(Log[GroupEntry]):
         """The index of the first entry that was proposed after the last flush."""
         self._postponed = 0
         self._has_moved = False
-        """Whether messages have moved since the newest checkpoint, which still refers to their old segments."""
+        """Whether compaction has moved messages that the newest checkpoint still lists at their old locations."""
         self._to_empty: list[int] = []
         self._states_due = 0
-        """The number of checkpoints still needed to reclaim space, after the segments in ``_to_empty`` are compacted.
-        """
+        """The number of checkpoints that must still be written before compacted segments can be deleted."""
 
     # -- opening ------------------------------------------------------------------------------------------------
 
@@ -121,9 +130,10 @@ class StreamLog(Log[GroupEntry]):
             self.checkpoint()
 
     def _leave_out_missing(self) -> bool:
-        """Remove and log the messages lost from truncated or missing older segments. Return whether any were lost.
+        """Remove and log the messages whose segment files are truncated or missing. Return whether any were lost.
 
-        Older segments are not otherwise read at startup, so other damage is detected only when a message is requested.
+        Startup checks only the length of older segment files, so other damage is detected only when a client requests
+        the message.
         """
         store, is_any = self.replica.stream.store, False
         for number, what in self._segments.shortened():
@@ -140,7 +150,7 @@ class StreamLog(Log[GroupEntry]):
         return is_any
 
     def adopt(self, entries: list[tuple[int, GroupEntry]], damage: Damage | None = None) -> None:
-        """Import the entries of a log in the old single-file format, up to its ``damage``, into this new log."""
+        """Import the readable entries of a log in the old single-file format into this new log."""
         self.is_new = False
         for index, entry in entries:
             self.replica.apply(entry)
@@ -171,7 +181,8 @@ class StreamLog(Log[GroupEntry]):
             last: Seq = MARK.unpack_from(data)[0]
             if index != expected:
                 self._skip_to(last, holes.get(expected))
-            # This can happen if a counter increment was accepted originally but rejected during the replay.
+            # The stream can fall behind the recorded sequence if the replay rejected a counter increment that was
+            # originally accepted.
             elif self.replica.revision and last > self.replica.stream.store.last_seq:
                 self._skip_to(last, None, "a log entry depends on a lost message")
             expected = index + 1
@@ -195,7 +206,7 @@ class StreamLog(Log[GroupEntry]):
                 self._log_line(Level.ERROR, f"{_where(hole)}; only messages stored in that range are affected")
 
     def _skip_to(self, last: Seq, hole: Hole | None, why: str = "log entries are missing") -> None:
-        """Continue after a hole in the log, and report the sequences in the hole as lost."""
+        """Skip a damaged part of the log, and report the sequences of the messages in that part as lost."""
         first = self.replica.stream.store.last_seq + 1
         self.replica.stream.lose(last)
         where = why if hole is None else _where(hole)
@@ -251,7 +262,7 @@ class StreamLog(Log[GroupEntry]):
         return index - 1
 
     def takes_rows(self) -> bool:
-        """Return whether consecutive publishes will be stored, so that their sequences are known in advance."""
+        """Return whether the stream is certain to store each publish, so that sequences can be assigned in advance."""
         return self.replica.stream.takes_any
 
     def take_committed(self) -> list[tuple[int, GroupEntry]]:
@@ -270,12 +281,13 @@ class StreamLog(Log[GroupEntry]):
     # -- writing and compaction ----------------------------------------------------------------------------------
 
     def flush(self) -> bool:
-        """Write the proposed entries, and return whether an fsync is needed so that ``clean`` can free space."""
+        """Write the proposed entries, and return whether an fsync is needed before old segments can be deleted."""
         self._is_touched = self.has_promised = False
         if self._ended:
             return False
         entries, self._flushed_to = self._segments.next_index - self._flushed_to, self._segments.next_index
-        # Allow a larger segment during compaction, so that the moved messages do not end up in another sparse segment.
+        # Allow a larger segment during compaction, so that the moved messages do not end up in another mostly unused
+        # segment.
         size_max = self._size_max() * (2 if self._states_due else 1)
         if self._sparse:
             self._empty(min(max(entries, _MOVED_MIN), _MOVED_MAX))
@@ -289,7 +301,7 @@ class StreamLog(Log[GroupEntry]):
             self.checkpoint()
         if is_emptied:
             self._leave(newest)
-        # This is rarely true, so the check usually saves a call.
+        # This cheap test is usually false, which avoids a call to ``_has_waste``.
         may_waste = self._states_due or self._segments.usage.released > SEGMENT_MIN
         if not (may_waste and self._has_waste()):
             return is_due
@@ -307,7 +319,7 @@ class StreamLog(Log[GroupEntry]):
         return self._states_due > 0
 
     def _give_back(self) -> None:
-        """Do one step of reclaiming disk space. ``clean`` triggers the next step after the fsync."""
+        """Do one step of reclaiming disk space. The next step runs after the following fsync completes."""
         if not self._sparse and self._to_empty:
             self._sparse, self._emptied_to = self._to_empty.pop(), 0
         if self._sparse:
@@ -325,7 +337,7 @@ class StreamLog(Log[GroupEntry]):
             self.touched.append(self)
 
     def _postpones(self) -> bool:
-        """If many index pages have changed, write some of them. Return whether the checkpoint should be postponed."""
+        """Write some changed index pages, and return whether to postpone the checkpoint until more are written."""
         if self._postponed < _POSTPONED_MAX and paging.save_index(self.replica.stream.store, _PAGES):
             self._postponed += 1
             return True
@@ -333,11 +345,11 @@ class StreamLog(Log[GroupEntry]):
         return False
 
     def _leave(self, segment: int) -> None:
-        """Stop using ``segment`` and all earlier segments, which hold purged messages (STR-PRG-011)."""
-        if len(self.replica.stream.store):  # Messages were published after the purge, in the same turn.
+        """Release ``segment`` and all earlier segment files after a purge has emptied the stream (STR-PRG-011)."""
+        if len(self.replica.stream.store):  # New messages arrived right after the purge.
             compaction.empty_segment(self.replica.stream.store, segment)
             self.checkpoint()
-        self.checkpoint()  # The segments that the second-newest checkpoint needs are also kept.
+        self.checkpoint()  # Segments are deleted only when the last two checkpoints do not need them.
 
     def write(self) -> None:
         """Write the proposed entries to disk."""
@@ -364,11 +376,11 @@ class StreamLog(Log[GroupEntry]):
         self._segments.roll(checkpoint)
 
     def _empty(self, most: int) -> None:
-        """Move at most ``most`` messages out of the sparse segment, so that the segment can be deleted."""
+        """Move up to ``most`` messages out of the segment that is being compacted, so that it can be deleted."""
         self._has_moved = True
         try:
             self._emptied_to = compaction.empty_segment(self.replica.stream.store, self._sparse, self._emptied_to, most)
-        except LostBodyError:  # An index page is lost that no client has requested. The next startup reports the loss.
+        except LostBodyError:  # Part of the index is damaged, which the next startup reports.
             self._emptied_to = 0
         if not self._emptied_to:
             self._sparse = 0
@@ -378,9 +390,9 @@ class StreamLog(Log[GroupEntry]):
         return self._segments.usage.dead()
 
     def clean(self, among: list[int] | None = None) -> None:
-        """Remove the unneeded segments, or only the segments listed in ``among``.
+        """Delete the segment files that are no longer needed, or only those listed in ``among``.
 
-        The writes that made these segments unneeded must already be durable.
+        Call ``clean`` only after the checkpoints that replace the old segments are durable.
         """
         if not self._ended:
             self._segments.clean(among)
@@ -392,7 +404,7 @@ class StreamLog(Log[GroupEntry]):
 
 
 def _messages(seqs: list[Seq]) -> str:
-    """Describe ``seqs`` as the subject and verb of a log message, such as "message 5 is"."""
+    """Return the start of a log message about the sequences ``seqs``, such as "message 5 is"."""
     return f"message {seqs[0]} is" if len(seqs) == 1 else f"{len(seqs)} messages from {seqs[0]} to {seqs[-1]} are"
 
 

@@ -84,7 +84,8 @@ class ArchiveReader:
     def _record(self, at: int) -> tuple[ArchiveRecord | None, int]:
         """Return the record at offset ``at`` and its end offset.
 
-        The record is None for the end marker. The end offset is 0 if the record is still incomplete.
+        At the archive's end marker, None is returned in place of a record. If the record has not arrived completely,
+        the returned end offset is 0.
         """
         numbers: list[int] = []
         while len(numbers) < len(END):

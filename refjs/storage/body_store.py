@@ -6,7 +6,10 @@ from abc import ABC, abstractmethod
 from typing import Final
 
 SEGMENT_SHIFT: Final = 40
-"""The number of low bits in a location that hold the offset within a segment. The high bits hold the segment number."""
+"""The number of low bits of a disk location that hold the offset within a segment file.
+
+The remaining high bits of a disk location hold the number of the segment file.
+"""
 
 
 class LostBodyError(Exception):
@@ -14,20 +17,23 @@ class LostBodyError(Exception):
 
 
 class BodyStore(ABC):
-    """Stores blobs by location. A location is never 0, and is never reused while its blob is in use."""
+    """Stores message bodies and other blobs on disk, and identifies each blob by an integer location.
+
+    A blob's location is never 0, and is never reused while the blob is in use.
+    """
 
     is_strict: bool = False
-    """Whether a lost message stops the stream.
+    """Whether a message that the disk has lost stops the stream instead of being skipped.
 
-    If so, ``LostBodyError`` propagates to the code that applies the entry.
+    In strict mode, ``LostBodyError`` propagates to the code that applies the log entry.
     """
 
     @abstractmethod
     def put(self, data: bytes, origin: int = 0) -> int:
         """Store ``data`` and return its location.
 
-        ``origin`` is the location of the record from which the data was derived. Erasing the data also erases that
-        record.
+        If ``data`` is a modified copy of another record on disk, ``origin`` is the location of the original record.
+        Securely erasing a modified copy also erases the original record.
         """
 
     def put_all(self, pieces: list[bytes]) -> list[int]:
@@ -40,7 +46,7 @@ class BodyStore(ABC):
 
     @abstractmethod
     def claim(self, offset: int, size: int) -> None:
-        """Mark ``size`` bytes at ``offset`` as in use. The bytes were already written as part of a log entry."""
+        """Mark as in use the ``size`` bytes at ``offset``, which were already written as part of a log entry."""
 
     @abstractmethod
     def release(self, offset: int, size: int) -> None:

@@ -12,7 +12,7 @@ class WrongKey(Exception):  # noqa: N818 - named after the condition
 class Cipher(Protocol):
     """Authenticated encryption with one key.
 
-    ``context`` is associated data, which is not stored with the ciphertext.
+    The ``context`` argument is associated data, which is authenticated but is not stored with the ciphertext.
     """
 
     def seal(self, data: bytes, context: bytes) -> bytes:
@@ -25,8 +25,9 @@ class Cipher(Protocol):
 class Keyring(Protocol):
     """The encryption keys of a server. Each key has a name that does not reveal the key.
 
-    The empty name means no encryption. New data is encrypted with the ``current`` key and stored under that key's name.
-    Data that is stored under one of the ``former`` names is still readable, and is rewritten with the current key.
+    An empty key name means that the data is not encrypted. New data is encrypted with the ``current`` key and stored
+    under that key's name. Data that was encrypted with one of the ``former`` keys is still readable, and is rewritten
+    with the current key.
     """
 
     @property
@@ -35,10 +36,13 @@ class Keyring(Protocol):
 
     @property
     def former(self) -> tuple[str, ...]:
-        """The names of the keys that may have encrypted older data, most likely first."""
+        """The names of the previous keys that may have encrypted older data, with the most likely key first."""
 
     def cipher(self, key: str, purpose: str) -> Cipher | None:
-        """Return the cipher for ``key`` and ``purpose``, such as a stream, or None if the data is not encrypted."""
+        """Return the cipher for ``key`` and ``purpose``, or None if the data is not encrypted.
+
+        ``purpose`` names the data to encrypt, for example one stream.
+        """
 
 
 @final

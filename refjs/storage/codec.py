@@ -1,13 +1,14 @@
 """The canonical binary encoding that the core uses for log entries, snapshots and digests.
 
 The encoding is canonical, which means that each value has exactly one encoding. Equal values therefore have equal bytes
-and equal digests on every machine. The reader rejects bytes that no writer would produce.
+and equal digests on every machine. The decoder rejects any bytes that the encoder would never produce.
 
-Unsigned numbers are varints in their shortest form, and signed numbers are zigzag varints. Booleans are 0 or 1.
-Variable-length values are prefixed with their length. Only columns, which are long lists of numbers, use a fixed width.
+Unsigned numbers are varints in their shortest form, and signed numbers are zigzag varints. Booleans are encoded as 0 or
+1. Variable-length values are prefixed with their length. Fixed-width integers are used only for long lists of numbers,
+which are called columns.
 
-The encoding has no field names. The reader and writer of each record type are in the same module, and a record that is
-written to disk begins with a version number.
+The binary encoding does not store field names. The code that encodes a record type and the code that decodes it are
+always in the same module. Every record that is written to disk begins with a version number.
 """
 
 from __future__ import annotations
@@ -143,7 +144,10 @@ def _long_varint(value: int) -> bytes:
 
 @final
 class Reader:
-    """Decodes the output of a ``Writer``. Each method raises ``CorruptData`` if the next bytes are not of its type."""
+    """Decodes the output of a ``Writer``.
+
+    Each read method raises ``CorruptData`` if the next bytes are not a valid value of the requested type.
+    """
 
     __slots__ = ("_at", "_data")
 
@@ -227,7 +231,7 @@ class Reader:
         return [self.u64() for _ in range(self.count())]
 
     def column(self, count: int) -> list[int]:
-        """Read a column of ``count`` unsigned numbers."""
+        """Read a list of ``count`` fixed-width unsigned numbers."""
         width, data = self.u64(), self.blob()
         if width not in {4, 8} or len(data) != count * width:
             raise CorruptData(f"{len(data)} bytes are no column of {count} numbers")

@@ -1,7 +1,7 @@
-"""Earlier versions of a log file, from before its most recent snapshots.
+"""Earlier versions of a log file, which are kept after compaction has replaced them.
 
-The old files provide records that compaction has removed from the log, and can be used to repair a damaged log. Each
-old file is a hard link to a former log file, so keeping it requires no extra writes.
+The old log files still hold the records that compaction has removed, and can be used to repair a damaged log. Each old
+log file is kept as a hard link, so keeping it requires no copying.
 """
 
 from __future__ import annotations
@@ -15,7 +15,10 @@ from refjs.storage.write_ahead_log import Recovery, Wal
 
 @final
 class CompactedLog:
-    """The files ``<directory>/<first index>``, oldest first. After a restart, only the newest old file is useful."""
+    """The old log files that are kept after compaction, named ``<directory>/<first index>``, oldest first.
+
+    After a restart, only the newest of the old log files can still be used.
+    """
 
     def __init__(self, disk: Disk, directory: str) -> None:
         self._disk = disk
@@ -24,9 +27,9 @@ class CompactedLog:
         self.stretches = [RecordReader(name, 0, [], 0) for name in names]
 
     def keep(self, log: Wal, index: int, size: int) -> None:
-        """Keep the records of ``log`` up to ``index`` before the log file is replaced.
+        """Keep the records of ``log`` up to ``index`` before compaction replaces the log file.
 
-        Older files are deleted until the kept records total at most ``size`` bytes.
+        The oldest retained log files are deleted until the retained records total at most ``size`` bytes.
         """
         stretch = log.stretch().up_to(index, f"{self._directory}/{log.first_index}")
         self._disk.link(log.name, stretch.name)
@@ -38,13 +41,16 @@ class CompactedLog:
         self.stretches.append(stretch)
 
     def forget(self) -> None:
-        """Delete all kept files, because the new log does not continue from them."""
+        """Delete all old log files, because the current log no longer continues where they end."""
         for stretch in self.stretches:
             self._disk.remove(stretch.name)
         self.stretches = []
 
     def repair(self, log: Wal, recovery: Recovery) -> Recovery:
-        """Recover ``log`` from a kept file if its checkpoint is damaged. Otherwise return ``recovery`` unchanged."""
+        """Rebuild ``log`` from an old log file if the checkpoint at the start of ``log`` is damaged.
+
+        If no repair is needed or possible, return ``recovery`` unchanged.
+        """
         if recovery.damage is not None and recovery.damage.at == 0:
             for stretch in reversed(self.stretches):
                 repaired = log.recover_from(stretch.name)

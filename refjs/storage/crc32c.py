@@ -1,9 +1,9 @@
 """A fast CRC-32C (Castagnoli) checksum in pure Python.
 
 A CRC is the remainder of the data, read as a polynomial over GF(2), modulo a fixed polynomial. Python shifts and XORs
-large integers at memory speed, so this module treats the data as one large integer. The front of the integer is
-repeatedly folded onto the rest until only a few bytes remain. Those bytes are processed one at a time with a lookup
-table.
+large integers at memory speed, so this module treats the data as one large integer. The checksum routine repeatedly
+shortens the integer by folding its leading bytes into the remaining bytes, which preserves the CRC. The last few bytes
+are processed one at a time with a lookup table.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ _ALL: Final = 0xFFFF_FFFF
 _DEGREE: Final = 31
 _SIZE_BITS: Final = 32
 _SHORT: Final = 32
-"""Up to this many bytes, the lookup table is faster than folding."""
+"""The largest input, in bytes, for which a lookup table computes the CRC faster than big-integer arithmetic."""
 
 
 def _table() -> list[int]:
@@ -31,7 +31,7 @@ def _table() -> list[int]:
 
 
 def _times(one: int, other: int) -> int:
-    """Return the product of two remainders, modulo the polynomial."""
+    """Multiply two polynomials modulo the CRC-32C polynomial."""
     product = 0
     for bit in range(_DEGREE, -1, -1):
         if one >> bit & 1:
@@ -41,7 +41,7 @@ def _times(one: int, other: int) -> int:
 
 
 def _shifts() -> list[list[int]]:
-    """Return the shifts that fold data forward by 1, 2, 4, ... bytes, with one shift per nonzero coefficient."""
+    """Return, for each power of two ``n``, the bit shifts that multiply by x^(8n) modulo the CRC polynomial."""
     shifts: list[list[int]] = []
     power = 1 << _DEGREE - 8  # x^8
     for _ in range(_SIZE_BITS):
@@ -69,14 +69,18 @@ def crc32c(data: bytes) -> int:
 
 
 def _fold(number: int, size: int, back: int) -> tuple[int, int]:
-    """Fold the front of a ``size``-byte number onto its last ``back`` bytes. Return the result and its size."""
+    """Shorten a ``size``-byte number without changing its CRC, and return the new number and its size.
+
+    The leading bytes of the number are folded into its last ``back`` bytes.
+    """
     front_bits = (size - back) * 8
     front = number & (1 << front_bits) - 1
     rest = number >> front_bits
     product = 0
     for shift in _SHIFTS[back.bit_length() - 1]:
         product ^= front << shift
-    # The product is 31 bits longer than the front. The product and the rest are aligned at their last coefficient.
+    # ``product`` is 31 bits longer than ``front``. Align ``product`` and ``rest`` at their lowest-order coefficient
+    # before adding the two polynomials.
     length = max(front_bits + _DEGREE, back * 8)
     length += -length % 8
     return product << length - front_bits - _DEGREE ^ rest << length - back * 8, length // 8

@@ -51,7 +51,7 @@ class Disk(Protocol):
     def replace(self, name: str, data: bytes) -> None:
         """Atomically replace the contents of the file ``name`` with ``data``.
 
-        The replacement may become durable before earlier writes do.
+        A replaced file may become durable before earlier writes to other files do.
         """
 
     def link(self, name: str, other: str) -> None:

@@ -13,9 +13,9 @@ from refjs.storage.write_ahead_log import Wal
 E = TypeVar("E")
 
 Moved: TypeAlias = Callable[[str, str, bytes], bytes | None]
-"""A function that moves the data that a checkpoint refers to from one key to another.
+"""A function that re-encrypts, with a new key, the data that a log's checkpoint refers to.
 
-The function returns the updated checkpoint, or None on failure.
+The re-encryption function returns the updated checkpoint, or None on failure.
 """
 
 
@@ -43,9 +43,10 @@ class EncryptedFile:
             return True
 
     def check(self) -> None:
-        """Raise ``WrongKey`` if the log exists only under an unknown key.
+        """Raise ``WrongKey`` if the log is encrypted with a key that is not configured.
 
-        An empty file under a known key counts as damage, not as a wrong key.
+        If the log file for a configured key exists but is empty, the log counts as damaged and ``WrongKey`` is not
+        raised.
         """
         known = (self._keys.current, *self._keys.former)
         if not any(self._is_there(key) for key in known):
@@ -57,8 +58,8 @@ class EncryptedFile:
     def open_with_current_key(self) -> tuple[str, Cipher | None]:
         """Return the log's file name and cipher, after re-encrypting the log if it was written with a former key.
 
-        A damaged log stays under its old key, because rewriting the log would hide the damage. This method raises
-        ``WrongKey`` in the same cases as ``check``.
+        A damaged log is not re-encrypted, because rewriting the log would hide the damage. Raise ``WrongKey`` if the
+        log is encrypted with a key that is not configured.
         """
         self.check()
         current = self._keys.current

@@ -19,7 +19,7 @@ from refjs.types.message import StoredMessage
 
 E = TypeVar("E")
 _LONG: Final = 1 << 20
-"""The number of bytes of entries that a log may hold without compaction, however small its snapshot is."""
+"""The size in bytes below which a log is never compacted, however small its snapshot would be."""
 
 
 class Codec(Protocol[E]):
@@ -40,7 +40,7 @@ class Log(ABC, Generic[E]):
     hidden: bool = False
     """Whether the log failed to open because its files are inaccessible.
 
-    Such a log may be intact, and cannot be removed.
+    An inaccessible log may still be intact, and the server cannot delete it.
     """
 
     @abstractmethod
@@ -60,7 +60,7 @@ class Log(ABC, Generic[E]):
         return True
 
     def hands_over(self) -> bool:
-        """Return whether this replica has stopped proposing but still awaits the outcome of its earlier proposals."""
+        """Return whether this replica is transferring leadership, so that its earlier proposals may still commit."""
         return False
 
     def erase(self, message: StoredMessage) -> None:
@@ -74,11 +74,14 @@ class Log(ABC, Generic[E]):
         return None
 
     def is_long(self) -> bool:
-        """Return whether the owner should call ``compact``. A log that compacts itself always returns False."""
+        """Return whether the log has grown enough that the state machine should call ``compact``.
+
+        A log that manages its own compaction always returns False.
+        """
         return False
 
     def compact(self, snapshot: bytes) -> None:
-        """Replace all entries with ``snapshot``, which is the owner's state after all committed entries."""
+        """Replace all entries with ``snapshot``, which is the state after applying all committed entries."""
 
 
 class LocalLog(Log[E]):
@@ -125,8 +128,9 @@ class ClosedLog(Log[E]):
 class DurableLog(Log[E]):
     """The persistent log of a standalone server, which commits each proposed entry and appends it to a file.
 
-    The log's owner decides when to fsync the file. A log with ``damage`` rejects proposals, because it has lost entries
-    that may have been acknowledged. The damage is reported rather than ignored. Any method may raise ``DiskError``.
+    The caller decides when to fsync the log file. A damaged log rejects proposals, because it has lost entries that may
+    have been acknowledged. The ``damage`` attribute describes any damage that recovery found. Any method may raise
+    ``DiskError``.
     """
 
     def __init__(self, wal: Wal, codec: Codec[E]) -> None:
@@ -144,7 +148,7 @@ class DurableLog(Log[E]):
     def open(
         cls, disk: Disk, name: str, codec: Codec[E], cipher: Cipher | None = None
     ) -> tuple[DurableLog[E], list[tuple[int, E]]]:
-        """Open the log in the file ``name``. Return the log and the indexed entries that follow its ``snapshot``."""
+        """Open the log in the file ``name``. Return the log and the (index, entry) pairs after its snapshot."""
         wal = Wal(disk, name, cipher)
         recovery = wal.recover()
         log = DurableLog(wal, codec)

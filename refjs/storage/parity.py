@@ -1,12 +1,14 @@
 """Parity data, called a guard, from which a damaged part of a long byte string can be repaired.
 
-The byte string is divided into rows of equal width, and each row is divided into blocks. The guard holds a checksum of
-every block, which identifies the damaged blocks. The guard also holds the XOR of all rows. A damaged block can be
-reconstructed from that XOR if the other blocks in its column are intact.
+The protected data is divided into rows of equal width, and each row is divided into 4 KiB blocks. The parity data holds
+a checksum of every block, which identifies the damaged blocks. The parity data also holds the XOR of all rows. A
+damaged block can be reconstructed from the XOR of all rows if the blocks at the same position in the other rows are
+intact.
 
-Any run of damaged bytes can be repaired if the run is at least one block shorter than a row. This limit is at least 4
-KiB, the unit in which a drive loses data, and about 1/64 of a long byte string. The guard ends with padding, so that
-one lost block cannot damage both the guard and the data that follows it.
+Any contiguous range of damaged bytes can be repaired if the range is at least one block shorter than a row. The parity
+data can always repair 4 KiB, which is the unit in which a drive loses data. For large inputs, the parity data can
+repair about 1/64 of the input. The parity data ends with padding, so that one lost disk block cannot damage both the
+parity data and the data that it protects.
 """
 
 from __future__ import annotations
@@ -20,18 +22,18 @@ _CHECK_SIZE: Final = 4
 
 
 def guard(data: bytes) -> bytes:
-    """Return the guard for ``data``. The guard is ``guard_size(len(data))`` bytes long."""
+    """Return the parity data for ``data``, which is ``guard_size(len(data))`` bytes long."""
     width = _width(len(data))
     return b"".join(_checks(data)) + _sum(data, width).to_bytes(width, "little") + bytes(_BLOCK)
 
 
 def guard_size(size: int) -> int:
-    """Return the size of the guard for ``size`` bytes of data."""
+    """Return the size of the parity data that protects ``size`` bytes."""
     return _CHECK_SIZE * _blocks(size) + _width(size) + _BLOCK
 
 
 def repair(data: bytes, guarded: bytes) -> bytes:
-    """Repair ``data`` from its guard as far as possible. The caller must verify the result with a checksum."""
+    """Repair ``data`` from its parity data as far as possible. The caller must verify the result with a checksum."""
     width = _width(len(data))
     repaired = bytearray(data)
     damaged = _damaged(data, guarded)
@@ -66,7 +68,10 @@ def _blocks(size: int) -> int:
 
 
 def _width(size: int) -> int:
-    """Return the row width for ``size`` bytes of data. Data shorter than the minimum width forms a single row."""
+    """Return the width in bytes of the rows that are XORed to compute the parity of ``size`` bytes.
+
+    Data shorter than the minimum row width forms a single row.
+    """
     return min(size, _BLOCK * max(2, -(-_blocks(size) // _ROWS_MAX)))
 
 

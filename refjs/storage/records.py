@@ -1,11 +1,12 @@
 """The on-disk record format, which frames each piece of data with a length, a number, checksums and an end marker.
 
-A record begins with its length, its number, a checksum of its data, and a checksum of those three fields. The data
-follows, and then an end marker that is never zero.
+A record begins with its length, its number, a checksum of its data, and a checksum of those three fields. The record's
+data follows the header, and the record ends with a nonzero marker byte.
 
-The format distinguishes a record that was torn by a crash from a record that was damaged later. A torn write leaves a
-prefix of the appended bytes, possibly followed by zeros. Any other invalid content is treated as damage. Mistaking a
-torn write for damage causes only a false alarm, whereas the opposite mistake would lose acknowledged data.
+The record format distinguishes a record that was torn by a crash from a record that was damaged later. A torn write
+leaves a prefix of the appended bytes, possibly followed by zeros. Invalid content that does not look like a torn write
+is treated as damage. Mistaking a torn write for damage causes only a false alarm, whereas mistaking damage for a torn
+write would lose acknowledged data.
 """
 
 from __future__ import annotations
@@ -21,7 +22,7 @@ from refjs.storage.disk import Disk, Unreadable
 _FRAME: Final = Struct("<IQI")  # data length, number, data checksum
 _CHECKED: Final = Struct("<IQII")  # a frame followed by its checksum
 _NUMBER_AT: Final = 4
-"""The offset of the record number within a frame."""
+"""The offset of the record number within a record's header."""
 _CHECK_SIZE: Final = 4
 _crc32: Final = crc32  # Compiled code accesses a ``Final`` name directly, but has to look up an imported name.
 _CLOSE: Final = b"\xa5"
@@ -79,12 +80,12 @@ def pack_loose(pieces: list[bytes], beginning: bytes) -> list[bytes]:
 
 
 def written_size(data: bytes) -> int:
-    """Return the size of a file without its trailing zeros. No end marker was written beyond that offset."""
+    """Return the size of a file without its trailing zeros, which cannot be part of a complete record."""
     return len(data.rstrip(b"\0"))
 
 
 def look(data: bytes, at: int, written: int) -> Found:
-    """Parse the record at offset ``at`` in a file whose first ``written`` bytes were written."""
+    """Parse the record at offset ``at``. ``written`` is the size of the file without its trailing zeros."""
     if written <= at + FRAME_SIZE:
         return Found(TORN, 0)
     size, number, checksum, frame_checksum = _CHECKED.unpack_from(data, at)
@@ -99,7 +100,7 @@ def look(data: bytes, at: int, written: int) -> Found:
 
 
 def length(head: bytes) -> int:
-    """Return the data length in the frame ``head``, or -1 if the frame fails its checksum."""
+    """Return the data length from the record header ``head``, or -1 if the header fails its checksum."""
     if len(head) < FRAME_SIZE or _crc32(head[: _FRAME.size]) != number_at(head, _FRAME.size):
         return -1
     size: int = _FRAME.unpack_from(head)[0]
@@ -158,7 +159,7 @@ class RecordReader:
         return 0 <= index - self.first_index < len(self._offsets)
 
     def up_to(self, index: int, name: str) -> RecordReader:
-        """Return a reader for the records up to ``index``, which reads them from the identical file ``name``."""
+        """Return a reader for the records up to ``index`` that uses ``name``, a hard link to the same file."""
         count = max(0, index + 1 - self.first_index)
         end = self._offsets[count] if count < len(self._offsets) else self._end
         return RecordReader(name, self.first_index, self._offsets[:count], end)
@@ -175,8 +176,8 @@ class RecordReader:
     def read(self, disk: Disk, first: int, size: int) -> list[bytes]:
         """Return the data of the records from index ``first``, up to ``size`` bytes but at least one record.
 
-        The record ``first`` must be in this file. The result stops before the first record that the disk has lost, so
-        the result can be empty.
+        The record with index ``first`` must be in this reader's file. Reading stops at the first damaged record, so the
+        returned list can be empty.
         """
         offsets, at = self._offsets, first - self.first_index
         begin = offsets[at]

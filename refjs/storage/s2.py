@@ -168,7 +168,7 @@ class _Block:
         return length + 1
 
     def _repeat_length(self, code: int) -> int:
-        """Return the length of a repeat, which is an S2 extension that reuses the previous copy distance."""
+        """Return the length of an S2 repeat, which is a back-reference that reuses the previous distance."""
         if code < 5:  # noqa: PLR2004 - defined by the format
             return code + 4
         return self._number(code - 4) + (8, 260, 65_540)[code - 5]
@@ -180,5 +180,5 @@ class _Block:
         begin = len(out) - distance
         if length <= distance:
             out += out[begin : begin + length]
-        else:  # The source range overlaps the bytes that the copy produces.
+        else:  # The back-reference overlaps its own output.
             out += (out[begin:] * (length // distance + 1))[:length]

@@ -1,4 +1,4 @@
-"""Tracks how much of each older segment is still in use, and decides when a segment can be deleted."""
+"""Tracks how much of each completed segment file is still in use, and decides when the file can be deleted."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from refjs.storage.codec import Reader, Writer
 _SPARSE: Final = 2
 """A segment is worth compacting if the fraction in use is below ``1 / _SPARSE``."""
 _WASTED: Final = 4
-"""Extra work to reclaim space is worthwhile if the unused bytes exceed ``1 / _WASTED`` of the bytes in use."""
+"""Reclaiming disk space is worthwhile if the unused bytes exceed ``1 / _WASTED`` of the bytes in use."""
 _UNKNOWN: Final = 1 << 60
 
 
@@ -36,7 +36,10 @@ class _Use:
 
 @final
 class SegmentUsage:
-    """The bytes in use per segment. A segment is deleted when neither of the two newest checkpoints needs it."""
+    """The number of bytes in use in each segment file.
+
+    A segment file is deleted when neither of the two newest checkpoints refers to it.
+    """
 
     def __init__(self) -> None:
         self._uses: dict[int, _Use] = {}
@@ -63,7 +66,7 @@ class SegmentUsage:
         if use is not None:
             use.used -= size
             self.released += size
-            if use.used < 0:  # A damaged index referred to this location, so the segment's true usage is unknown.
+            if use.used < 0:  # Only a damaged index can cause negative usage, so keep the segment.
                 use.used, use.is_kept = 0, True
 
     def release_all(self) -> None:
@@ -108,7 +111,10 @@ class SegmentUsage:
         return list(self._dead)
 
     def take_dead(self, among: list[int] | None) -> list[int]:
-        """Return and forget the segments marked for deletion. If ``among`` is given, take only those segments."""
+        """Return the segments that are marked for deletion, and remove them from the deletion list.
+
+        If ``among`` is given, only the segments listed in ``among`` are returned.
+        """
         taken = [number for number in self._dead if among is None or number in among]
         self._dead = [number for number in self._dead if number not in taken]
         return taken
@@ -129,10 +135,11 @@ class SegmentUsage:
         return [number for number, use in self._uses.items() if use.is_sparse()]
 
     def is_wasteful(self, least: int) -> bool:
-        """Return whether unused and sparse segments waste enough space to justify compaction.
+        """Return whether unused and mostly unused segments waste enough disk space to justify compaction.
 
-        The wasted space must exceed both ``least`` bytes and a fixed fraction of the bytes in use. To keep this check
-        cheap, the wasted space is recalculated only after another ``least / 2`` bytes have become unused.
+        Compaction is justified if the wasted space exceeds both ``least`` bytes and a quarter of the bytes in use. To
+        keep this check cheap, the wasted space is recalculated only after another ``least / 2`` bytes have become
+        unused.
         """
         if 2 * self.released < least:
             return False
@@ -143,10 +150,11 @@ class SegmentUsage:
         return waste > max(least, self._used_then // _WASTED)
 
     def put_up_with_waste(self) -> None:
-        """Record that compaction has finished, so that remaining waste such as unreadable data does not restart it.
+        """Record that compaction has finished, so that space which cannot be reclaimed does not restart it.
 
-        Data that was removed during the compaction can trigger another compaction, because that data may have just been
-        moved to a new segment.
+        For example, compaction cannot reclaim a segment that holds unreadable data. If many messages were removed while
+        compaction was running, another compaction can start, because the newly written segments may already be mostly
+        unused.
         """
         removed = self._used_then - sum([use.used for use in self._uses.values()])
         self.released = _UNKNOWN if removed * _WASTED > self._used_then else max(removed, 0)
@@ -156,7 +164,7 @@ class SegmentUsage:
         return {number: use.used for number, use in self._uses.items()}
 
     def write(self, writer: Writer) -> None:
-        """Append the usage counts of all segments."""
+        """Encode the size and the bytes in use of every segment into ``writer``."""
         writer.u64(len(self._uses))
         for number, use in self._uses.items():
             writer.u64s([number, use.size, use.used, int(use.is_kept), int(use.was_dead)])

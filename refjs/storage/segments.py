@@ -1,15 +1,15 @@
 """A segmented log: a series of files that each hold a checkpoint, followed by log entries and other records.
 
-Each segment file begins with a *checkpoint* of the owner's state at the time the file was created. Recovery therefore
-needs to replay only the newest file. An older file is kept while it holds live data (``storage.segment_usage``). One
-more file is kept in case the newest checkpoint is damaged.
+Each segment file begins with a *checkpoint*, which is a snapshot of the state at the time the file was created.
+Recovery therefore needs to replay only the newest segment file. An older segment file is kept while it holds live data
+(``storage.segment_usage``). The second-newest segment file is also kept, in case the newest checkpoint is damaged.
 
-The checkpoint is followed by records (``storage.records``). A record is either a log entry, which has an index, or a
-*loose record*, which has no index and is found only by its location.
+In each segment file, the checkpoint is followed by records (``storage.records``). A record is either a log entry, which
+has an index, or a *loose record*, which has no index and is found only by its location on disk.
 
 Writes are buffered, and ``flush`` writes them to disk once per event loop turn (docs/decisions/0020). Recovery
-truncates a record that was torn by a crash. A damaged range is reported as a ``Hole``, and the records after the hole
-are still read.
+truncates a record that was torn by a crash. Recovery reports a damaged range of a file as a ``Hole``, and still reads
+the records after the damage.
 """
 
 from __future__ import annotations
@@ -61,8 +61,8 @@ _AHEAD: Final = 64 << 10
 class Hole:
     """A damaged range of ``file``, from byte ``at`` to byte ``end``, which held the entries ``first`` to ``last``.
 
-    ``last`` is 0 if no entry follows the hole, so that the number of lost entries is unknown. ``last`` is less than
-    ``first`` if no entry is missing.
+    If no readable entry follows the damaged range, the number of lost entries is unknown and ``last`` is 0. If the
+    damaged range held no log entries, ``last`` is less than ``first``.
     """
 
     file: str
@@ -88,15 +88,16 @@ class Opened:
     holes: list[Hole] = field(default_factory=list)
     torn_bytes: int = 0
     unwritten: list[str] = field(default_factory=list)
-    """The segment files that were created but were not written as far as their first record."""
+    """The segment files that were created just before a crash and never received a complete checkpoint."""
     is_new: bool = False
 
 
 @final
 class ReadCache:
-    """A read-ahead cache for numbered files. The owner must call ``forget`` if any existing bytes of a file change.
+    """A read-ahead cache for numbered files.
 
-    The cache keeps recently read ranges, so reading messages in order rarely needs disk access.
+    The cache keeps recently read ranges, so reading messages in order rarely needs disk access. The caller must clear
+    the cache with ``forget`` if any existing bytes of a file change.
     """
 
     def __init__(self, disk: Disk, name: Callable[[int], str]) -> None:
@@ -110,9 +111,9 @@ class ReadCache:
         self._windows = []
 
     def around(self, number: int, at: int, size: int) -> tuple[bytes, int]:
-        """Return a range of bytes from the file ``number``, and the position of the file offset ``at`` in that range.
+        """Return a buffer of bytes from the file ``number``, and the position of file offset ``at`` in the buffer.
 
-        The range extends at least ``size`` bytes beyond ``at``, unless the file ends earlier.
+        The returned buffer holds at least ``size`` bytes from offset ``at``, unless the file ends earlier.
         """
         ahead = _NEAR
         for index, (file, begin, data) in enumerate(self._windows):
@@ -185,7 +186,7 @@ class Segments:
         for number, data, begin in reversed(after):
             self._read_records(number, data, begin, found)
         found.is_new = not after
-        if after:  # Continue in the newest surviving file, not in a file that was removed.
+        if after:  # Append to the newest segment file that recovery did not remove.
             self.number = after[0][0]
         return found
 
@@ -202,9 +203,10 @@ class Segments:
         return [int(name[-12:-4]) for name in self._disk.list(f"{self._directory}/") if name.endswith(".seg")]
 
     def resume(self, usage: Reader | None) -> None:
-        """Start a new segment from a state that is stored outside this log. Use this method instead of ``open``.
+        """Start a new segment, for a caller that stores its checkpoint elsewhere, such as in a Raft snapshot.
 
-        ``usage`` holds the segment usage that was saved with the state. Segments that are not listed in ``usage`` are
+        Call ``resume`` instead of ``open`` if the checkpoint is not stored in the segment files. ``usage`` holds the
+        per-segment usage counts that were saved with the checkpoint. Segments that are not listed in ``usage`` are
         deleted. If ``usage`` is None, all segments are deleted.
         """
         self.usage, self._gathered, self._locations = SegmentUsage(), [], []
@@ -234,9 +236,10 @@ class Segments:
         return ""
 
     def shortened(self) -> list[tuple[int, str]]:
-        """Return the number and a description of each older segment that holds live data but is truncated or missing.
+        """Find the completed segment files that hold live data but are truncated or missing.
 
-        Only the last byte of an intact segment is read, so the cost does not depend on the size of the segments.
+        Return the number of each affected segment and a description of the problem. This check reads only the last byte
+        of an intact segment, so its cost does not depend on the size of the segments.
         """
         short: list[tuple[int, str]] = []
         for number, size in self.usage.in_use():
@@ -278,14 +281,14 @@ class Segments:
 
     def _read_records(self, number: int, data: bytes, at: int, found: Opened) -> None:
         name, written, whole = self.name(number), written_size(data), _has_header(data)
-        if not whole:  # Search for the first record, because only the header gives the length of the checkpoint.
+        if not whole:  # The file header is damaged, so the checkpoint's length is unknown. Scan for the first record.
             at = max(at, find_record(data, self.next_index, at, written))
         while at < len(data):
             record = look(data, at, written)
             if record.size == TORN:
                 break
             if record.problem or (record.number and record.number < self.next_index):
-                # The end marker itself may be damaged, so skip the whole record if its size is known.
+                # Skip the whole damaged record if its size is known, because its end marker may be damaged too.
                 after = at + 1 if record.size < 0 else at + record.size + OVERHEAD
                 end = next_record(data, after, written)
                 problem = record.problem or "a record is out of order"
@@ -335,11 +338,11 @@ class Segments:
         return self._gather(index, data)
 
     def put(self, data: bytes) -> int:
-        """Buffer a loose record and return its location."""
+        """Buffer a record that is not a log entry, and return its location on disk."""
         return self._gather(0, data)
 
     def put_all(self, pieces: list[bytes], beginning: bytes = b"") -> list[int]:
-        """Buffer a loose record for each of ``pieces``, prefixed with ``beginning``, and return their locations."""
+        """Buffer ``beginning + piece`` as an unnumbered record for each piece, and return the disk locations."""
         if self._cipher is not None:
             return [self._gather(0, beginning + data) for data in pieces]
         records = pack_loose(pieces, beginning)
@@ -370,7 +373,7 @@ class Segments:
             self._written = self.size
 
     def roll(self, checkpoint: bytes) -> None:
-        """Start a new segment with ``checkpoint``, which is the owner's state after all entries so far."""
+        """Start a new segment file with ``checkpoint``, which is the state after applying all entries so far."""
         self.flush()
         if self.number:
             self.usage.close(self.number, self.size)
@@ -393,10 +396,10 @@ class Segments:
         return content if self._cipher is None else self._cipher.seal(content, _CONTEXT.pack(number, 0))
 
     def clean(self, among: list[int] | None = None) -> None:
-        """Remove the segments that are marked for deletion. The newest checkpoint must be durable.
+        """Remove the segment files that are marked for deletion.
 
-        If a newer checkpoint may have been written since the fsync began, pass the segments that were marked for
-        deletion at that time as ``among``.
+        Call ``clean`` only after an fsync has made the newest checkpoint durable. If another checkpoint may have been
+        written during the fsync, set ``among`` to the segments that were marked for deletion when the fsync began.
         """
         for number in self.usage.take_dead(among):
             self._disk.remove(self.name(number))
@@ -405,9 +408,9 @@ class Segments:
     # -- reading ------------------------------------------------------------------------------------------------
 
     def read(self, location: int) -> tuple[int, bytes]:
-        """Return the index and data of the record at ``location``. The index of a loose record is 0.
+        """Return the index and data of the record at ``location``.
 
-        Raise ``LostBodyError`` if the record is damaged.
+        A record that is not a log entry has an index of 0. Raise ``LostBodyError`` if the record is damaged.
         """
         number, at = location >> SEGMENT_SHIFT, location & _OFFSET
         if number == self.number and at >= self._written:
@@ -435,7 +438,7 @@ class Segments:
         try:
             data, begin = self._windows.around(number, at, OVERHEAD)
             record = look(data, begin, len(data))
-            if record.size == TORN:  # The record may only extend beyond the range that was read.
+            if record.size == TORN:  # The record may be complete but longer than the bytes read so far.
                 size = length(data[begin : begin + FRAME_SIZE])
                 data, begin = self._windows.around(number, at, max(size, 0) + OVERHEAD)
                 record = look(data, begin, len(data))
@@ -451,7 +454,7 @@ class Segments:
     def erase(self, location: int) -> None:
         """Overwrite the record at ``location`` with zeros.
 
-        The record must be in an older segment, because the newest segment is replayed at the next startup.
+        A record in the newest segment cannot be erased, because the newest segment is replayed at the next startup.
         """
         number, at = location >> SEGMENT_SHIFT, location & _OFFSET
         assert number < self.number, "a record in the newest segment cannot be erased, because a restart replays it"
@@ -461,7 +464,7 @@ class Segments:
             self._windows.forget()
 
     def remove_copies(self) -> None:
-        """Immediately remove the older segments that were compacted, because they hold copies of moved messages."""
+        """Delete compacted segment files immediately, because they still hold copies of the moved messages."""
         self.usage.drop_unused(self.number - 1)
         if self.usage.has_dead():
             self._disk.sync_now()

@@ -1,18 +1,19 @@
 """The write-ahead log: one file of numbered records, in a format that detects lost data.
 
-The file consists of a header, a *checkpoint* and records. The header holds the index of the first record. The
-checkpoint is the owner's snapshot of all earlier records, and is empty in a new log. The header and the checkpoint are
-replaced together, so compaction is one atomic step. Parity data between the header and the checkpoint
-(``storage.parity``) allows some damage to the checkpoint to be repaired. Files of format version 1 have no parity data.
+The log file consists of a header, a *checkpoint* and records. The file header holds the index of the first record. The
+checkpoint is a snapshot of the state after all compacted records, and is empty in a new log. The file header and the
+checkpoint are replaced together, so compaction is one atomic step. Parity data between the header and the checkpoint
+(``storage.parity``) allows some damage to the checkpoint to be repaired. Log files of format version 1 have no parity
+data.
 
 The record format (``storage.records``) distinguishes three ways in which a file can end:
 
-- The file is *torn* if it ends inside a record or in zeros, because a crash interrupted the last writes. The torn
+- A log file is *torn* if it ends inside a record or in zeros, because a crash interrupted the last writes. The torn
   writes were never fsynced or acknowledged to a client, so recovery truncates them.
-- The file is *damaged* if a record fails its checksum or has an unexpected number. In that case fsynced data is lost,
-  and recovery reads no further records. The file is left unchanged until the log's owner, which may have peers, decides
-  how to recover.
-- The file is intact if it ends after a complete record.
+- A log file is *damaged* if a record fails its checksum or has an unexpected number. A damaged file has lost data that
+  was fsynced, so recovery stops reading at the damaged record. A damaged file is left unchanged until the caller
+  decides how to recover, for example from another replica.
+- A log file is intact if it ends after a complete record.
 
 If the log has a cipher, the checkpoint and the data of each record are encrypted. Headers, record numbers and checksums
 are not encrypted.
@@ -44,7 +45,10 @@ from refjs.storage.records import (
 VERSION: Final = 2
 _UNGUARDED: Final = 1
 _BAD_CHECKPOINT: Final = "the preface does not check"
-"""This text calls the checkpoint a "preface".  The text is fixed, because simulated histories record it."""
+"""The error text for a checkpoint that fails its checksum, in which "preface" means the checkpoint.
+
+The wording of this error must not change, because saved simulation histories contain it.
+"""
 _MAGIC: Final = b"rjwl"
 _HEADER: Final = Struct("<4sIQQI")  # magic, version, first index, checkpoint length, checkpoint checksum
 _CHECK: Final = Struct("<I")
@@ -98,7 +102,8 @@ class Wal:
     """A write-ahead log that appends and recovers records. Every method may raise ``DiskError``.
 
     Call ``recover`` once, before any other method. A damaged log accepts no records until ``truncate_from`` or
-    ``reset`` has discarded the unreadable part. The damaged file is then preserved under the name ``<name>.damaged``.
+    ``reset`` has discarded the unreadable part. Before the unreadable part is discarded, a copy of the damaged file is
+    saved as ``<name>.damaged``.
     """
 
     __slots__ = (
@@ -150,10 +155,10 @@ class Wal:
         return self._size - self._begin
 
     def recover(self) -> Recovery:
-        """Read the log file, truncate a torn tail, and return the contents.
+        """Read the log file, truncate any torn write at its end, and return the contents.
 
-        A missing file is created by the first write. Raise ``WrongKey`` if the file was written with a different
-        cipher.
+        If the log file does not exist, the first write creates it. Raise ``WrongKey`` if the log file was encrypted
+        with a different key.
         """
         try:
             data = self._disk.read(self.name)
@@ -166,7 +171,7 @@ class Wal:
         if problem:
             return self._damaged(0, problem, 1, b"", [])
         checkpoint = self._opened(self._checkpoint, _CHECKPOINT) if self._checkpoint else b""
-        self._checkpoint = b""  # The log's owner keeps the checkpoint, so the log does not need a copy.
+        self._checkpoint = b""  # The caller keeps the checkpoint, so the log does not need a copy.
         return self._read_records(data, checkpoint)
 
     def _read_records(self, data: bytes, checkpoint: bytes) -> Recovery:
@@ -288,8 +293,8 @@ class Wal:
     def remains(self) -> tuple[bytes, list[bytes]]:
         """Return the intact prefix of a damaged checkpoint, and the readable records that follow the checkpoint.
 
-        The data is read from the preserved copy of the damaged file. The result is empty if the file is encrypted or
-        has no parity data.
+        The checkpoint and the records are read from the saved copy of the damaged log file. Nothing can be salvaged
+        from a log file that is encrypted or has no parity data.
         """
         data = self._readable(f"{self.name}{_ASIDE}")
         head = _read_head(data)
@@ -356,7 +361,8 @@ class Wal:
         else:
             self._put_aside()
             whole = self._disk.read_part(self.name, 0, size)
-            # Do not truncate in place, because the preserved copy may be a hard link to this file.
+            # Replace the log file instead of truncating it, because the saved copy of the damaged file may be a hard
+            # link to the same data.
             self._disk.replace(self.name, whole)
         del self._offsets[keep:]
         self._size = size

@@ -1,8 +1,8 @@
 """The stream and consumer configurations that clients send.
 
-The fields have the same names as the JSON fields of the API, so the codec needs no translation table. The values are
-those after defaults have been applied. ``stream.config`` and ``consumer.config`` validate combinations of values (rules
-STR-CFG and CON-CFG).
+The configuration fields have the same names as the JSON fields of the JetStream API, so the codec needs no translation
+table. A configuration object holds the values that apply after the server has filled in defaults. ``stream.config`` and
+``consumer.config`` validate combinations of values (rules STR-CFG and CON-CFG).
 """
 
 from __future__ import annotations
@@ -107,7 +107,7 @@ class PriorityPolicy(StrEnum):
 class Placement:
     """The constraints on which servers hold a stream, which a standalone server ignores (STR-CFG-019).
 
-    A ``tags`` value of None is distinct from an empty list.
+    A placement whose ``tags`` is None differs from a placement with an empty list of tags.
     """
 
     cluster: str = ""
@@ -127,7 +127,10 @@ class ConsumerLimits:
 @final
 @dataclass(slots=True)
 class SubjectTransform:
-    """A mapping from subjects that match ``src`` to ``dest`` (STR-TRF-001). An empty ``dest`` changes nothing."""
+    """A mapping from subjects that match ``src`` to ``dest`` (STR-TRF-001).
+
+    If ``dest`` is empty, matching subjects are left unchanged.
+    """
 
     src: str = ""
     dest: str = ""

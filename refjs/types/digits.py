@@ -7,7 +7,7 @@ from typing import Final
 U64_MAX: Final = (1 << 64) - 1
 _DIGITS_MAX: Final = 20
 _DIGITS_SAFE: Final = 18
-"""A number with at most this many digits cannot overflow."""
+"""The largest number of decimal digits that is guaranteed to fit in a signed 64-bit integer."""
 _ZERO: Final = 48
 _NINE: Final = 57
 

@@ -1,9 +1,9 @@
 """A JSON parser that matches nats-server's behaviour and error messages, and keeps each value's source text.
 
-A request body is a sequence of JSON values, all of which are decoded into the same request (STR-API-024). The parser
-therefore returns both a syntax error and the values that precede the error. An error offset counts bytes and points
-just past the offending input. The callers (``api_json.fields`` and ``account.claims.claim_fields``) interpret the
-values.
+A request body may contain several JSON values in a row, and nats-server merges all of them into one request
+(STR-API-024). If a request body has a syntax error, the parser returns both the error and the values that precede it.
+The offset in a syntax error counts bytes and points just past the offending input. The modules ``api_json.fields`` and
+``account.claims.claim_fields`` convert the parsed JSON values to typed fields.
 """
 
 from __future__ import annotations
@@ -64,7 +64,7 @@ class JsonSyntaxError(ValueError):
 
 
 def read_values(body: bytes) -> tuple[list[Json], str]:
-    """Return the JSON values in ``body`` and the syntax error after them, or an empty string if there is none."""
+    """Return the JSON values in ``body`` and the text of any syntax error, or an empty string for valid input."""
     reader = _Reader(body)
     values: list[Json] = []
     try:
@@ -267,7 +267,10 @@ class _Reader:
         )
 
     def _peek(self, where: str) -> int:
-        """Skip whitespace and return the next byte. ``where`` is the error message's context for a non-ASCII byte."""
+        """Skip whitespace and return the next byte.
+
+        If the next byte is not ASCII, raise a syntax error whose message ends with ``where``.
+        """
         if self.at_end():
             raise JsonSyntaxError(UNEXPECTED_END)
         found = self.body[self.position]

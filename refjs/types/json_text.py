@@ -25,7 +25,10 @@ def string_array(items: list[str]) -> str:
 
 
 def counts_map(items: dict[str, int]) -> str:
-    """Return ``items`` as a JSON object in insertion order, using one encoder call because it may be very large."""
+    """Return ``items`` as a JSON object in insertion order.
+
+    The dictionary may be very large, so it is encoded with a single call to the standard library's encoder.
+    """
     return _ENCODER.encode(items).translate(_ESCAPES)
 
 

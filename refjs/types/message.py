@@ -1,6 +1,7 @@
 """The two representations of a message: in transit, and stored in a stream.
 
-Both classes are written to be cheap to construct, because they are created per message (docs/decisions/0005).
+``Message`` and ``StoredMessage`` are designed to be cheap to construct, because the server creates one for every
+message (docs/decisions/0005).
 """
 
 from __future__ import annotations
@@ -21,9 +22,10 @@ class Client:
 class Message:
     """A message in transit from its publisher to clients, services, streams and other servers.
 
-    ``body`` consists of ``header_size`` bytes of headers (possibly 0) followed by the payload. The message is routed by
-    ``target``, but receivers see ``subject``. The two subjects differ when a consumer delivers a stored message
-    (CON-PSH-001). Many receivers may share a message, so it must not be modified after it is published.
+    ``body`` consists of ``header_size`` bytes of headers (possibly 0) followed by the payload. The server routes a
+    message by its ``target`` subject, but subscribers see its ``subject``. When a consumer delivers a stored message,
+    ``target`` is the deliver subject and ``subject`` is the original subject (CON-PSH-001). Many receivers may share a
+    message, so it must not be modified after it is published.
     """
 
     __slots__ = ("body", "frame_end", "header_size", "origin", "reply", "subject", "target")
@@ -48,9 +50,9 @@ class Message:
         return self.body[self.header_size :] if self.header_size else self.body
 
     def sent_to(self, target: Subject) -> Message:
-        """Return a copy that is routed to ``target``.
+        """Return a copy of the message that is routed to the subject ``target``.
 
-        The visible subject also changes if it equalled the old target.
+        Subscribers see the new subject too, unless the message was already routed under a subject other than its own.
         """
         seen = target if self.subject == self.target else self.subject
         message = Message(seen, self.reply, self.header_size, self.body)
@@ -86,17 +88,17 @@ class Home(ABC):
 class StoredMessage:
     """A message stored in a stream. ``body`` is ``header_size`` bytes of headers followed by the payload.
 
-    The messages of each subject form a doubly linked list. Finding a subject's oldest or newest message and unlinking a
-    message therefore take constant time. The links are sequence numbers rather than references, because a message that
-    is only on disk gets a new object on each access (docs/decisions/0020).
+    The stored messages of each subject form a doubly linked list. The linked list makes it a constant-time operation to
+    find a subject's oldest or newest message, or to remove a message. Messages are linked by sequence number rather
+    than by reference, because a message that is only on disk gets a new object on each access (docs/decisions/0020).
 
-    ``size`` is the size of the body and is available without a disk read. ``location`` is the body's position on disk,
-    or 0 if the body is only in memory. A negative location means that the body was derived from the data at that
-    position.
+    ``size`` is the size of the message body, and is available without a disk read. ``location`` is the body's position
+    on disk, or 0 if the body is only in memory. A negative ``location`` refers to a disk record that the body was
+    derived from, rather than to the body itself.
 
-    A message loaded from the on-disk index holds a ``Home`` until its body is first accessed. A message that a store
-    keeps in memory has no reference back to the store, because the garbage collector does not look for cycles among
-    messages (``benchmarks/reuse.py``).
+    A message that was loaded from the on-disk index reads its body through a ``Home`` object on first access. A message
+    that is kept in memory has no reference back to its store, because such a reference would form a cycle. The garbage
+    collector does not scan messages for reference cycles (``benchmarks/reuse.py``).
     """
 
     __slots__ = ("_body", "header_size", "location", "newer_seq", "older_seq", "seq", "size", "subject", "ts")

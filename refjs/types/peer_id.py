@@ -13,6 +13,6 @@ _SIZE: Final = 8
 def peer_id(server: str) -> str:
     """Return the eight-character peer ID, which is a hash of the server's name (CLU-INF-005).
 
-    The new ack subject format applies the same hash to the account name (CON-DLV-002).
+    The account hash in the newer ack subject format is computed in the same way as a peer ID (CON-DLV-002).
     """
     return "".join([_LETTERS[byte % len(_LETTERS)] for byte in sha256(server.encode()).digest()[:_SIZE]])

@@ -1,7 +1,7 @@
 """Canonical JSON encoding of stream and consumer configurations, for log entries, snapshots and digests.
 
-The stored format differs from the API format. In the stored format, every field is present, keys are sorted and values
-are not validated.
+Configurations are stored in a different JSON format from the one that the JetStream API uses. In a stored
+configuration, every field is present, keys are sorted and values are not validated.
 """
 
 from __future__ import annotations

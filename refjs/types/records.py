@@ -32,9 +32,9 @@ class StreamState:
     num_deleted: int = 0
     consumer_count: int = 0
     deleted: str = ""
-    """The deleted sequences, encoded as the contents of a JSON array."""
+    """The deleted sequences, already encoded as a JSON array without the enclosing brackets."""
     subjects: str = ""
-    """The message count of each requested subject, encoded as the contents of a JSON object."""
+    """The message count of each requested subject, already encoded as a JSON object without the enclosing braces."""
 
 
 @final
@@ -48,7 +48,7 @@ class SourceInfo:
     active: Nanos = -1
     """The time since the last contact with the origin stream, or -1 if there has been no contact."""
     seq: Seq = 0
-    """The origin stream's sequence of the last copied message, or 0 if no message has been copied."""
+    """The sequence in the origin stream of the last copied message, or 0 if no message has been copied."""
     error: str = ""
     """The error that currently prevents copying, as a JSON object, or an empty string if there is no error."""
 
@@ -73,7 +73,10 @@ class DesiredInfo:
     created: Nanos
     peers: list[str]
     origin_replicas: int = 0
-    """The previous replica count, or 0 if neither the replica count nor the placement is changing."""
+    """The replica count before the stream began to move or scale.
+
+    ``origin_replicas`` is 0 if neither the replica count nor the placement is changing.
+    """
     origin_placement: Placement | None = None
     stage: str = ""
     description: str = ""
@@ -93,7 +96,7 @@ class GroupInfo:
     desired: DesiredInfo | None = None
 
     def limited_to(self, size: int) -> GroupInfo:
-        """Return the info for only ``size`` servers, including the leader. Online replicas are preferred."""
+        """Return the cluster info reduced to ``size`` servers, keeping the leader and preferring online replicas."""
         if not self.leader or size > len(self.replicas):
             return self
         if size == 1:
@@ -125,7 +128,10 @@ class StreamInfo:
 @final
 @dataclass(slots=True)
 class SequenceInfo:
-    """A consumer sequence and a stream sequence. ``last_active`` is omitted from the JSON if 0 (CON-POS-008)."""
+    """A pair of a consumer sequence and a stream sequence, as reported in consumer info.
+
+    ``last_active`` is omitted from the JSON response if it is 0 (CON-POS-008).
+    """
 
     consumer_seq: Seq = 0
     stream_seq: Seq = 0
@@ -135,7 +141,10 @@ class SequenceInfo:
 @final
 @dataclass(slots=True)
 class PinnedClient:
-    """A priority group's pinned client and the time of pinning. ``pin`` is empty if none is pinned (CON-PRI-006)."""
+    """The pinned client of a priority group, and the time at which the client was pinned (CON-PRI-006).
+
+    ``pin`` is empty if the priority group has no pinned client.
+    """
 
     group: str
     pin: str = ""

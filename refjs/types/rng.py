@@ -1,8 +1,8 @@
 """The core's only source of randomness: a seeded SplitMix64 generator that the caller passes in.
 
-The core does not use ``random.Random``, because the whole state of SplitMix64 is a single integer. The generator can
-therefore be copied, snapshotted and fingerprinted together with the state machine that uses it. The compiled and
-interpreted builds generate the same numbers.
+The core uses SplitMix64 instead of ``random.Random`` because the whole state of SplitMix64 is a single integer. A
+generator with such a small state is cheap to copy, snapshot and hash together with the state machine that uses it. The
+compiled and interpreted builds generate the same random numbers.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class Rng:
         return bytes(ALPHABET[self.below(62)] for _ in range(length))
 
     def split(self) -> Rng:
-        """Return an independent generator, so that one component's usage does not change another's numbers."""
+        """Return an independent generator, so that one component's random draws do not affect another component's."""
         return Rng(self.next64())
 
     def fork(self) -> Rng:

@@ -1,7 +1,7 @@
 """Decoding of text files in any common encoding, with or without a byte order mark (BOM).
 
-A file that has no BOM and is not valid Unicode is decoded as Windows-1252. That encoding is common in older programs
-and is compatible with ASCII.
+A file that has no BOM and is not valid Unicode is decoded as Windows-1252. Windows-1252 is common in older programs and
+is compatible with ASCII.
 """
 
 from __future__ import annotations

@@ -1,8 +1,8 @@
 """Parsing and formatting of RFC 3339 timestamps and Go durations (``1h2m3.5s``), using only integer arithmetic.
 
-A time is a possibly negative number of nanoseconds since the Unix epoch. Years have four digits. Dates use the
-proleptic Gregorian calendar. The calculations use 400-year eras that start on 1 March, so that a leap day is the last
-day of its year.
+A time is a possibly negative number of nanoseconds since the Unix epoch. The year in a timestamp has four digits. Dates
+use the proleptic Gregorian calendar. The date calculations use 400-year cycles of years that start on 1 March, so that
+a leap day is the last day of its year.
 """
 
 from __future__ import annotations
@@ -32,7 +32,10 @@ _UNITS: Final[dict[str, Nanos]] = {
 _DURATION_PART: Final = re.compile("([0-9]*)(?:\\.([0-9]*))?(ns|us|\u00b5s|\u03bcs|ms|s|m|h)")
 _DURATION_MAX: Final = (1 << 63) - 1
 _FRACTION_DIGITS_MAX: Final = 18
-"""Decimal places beyond this count are ignored. Even for hours, the last place is worth only 3.6e-6 ns."""
+"""The number of decimal places that are parsed in a duration. Further decimal places are ignored.
+
+Even in a duration given in hours, the 18th decimal place is worth only 3.6e-6 ns.
+"""
 
 
 class TimeTextError(ValueError):
@@ -160,7 +163,7 @@ class _TimeReader:
     def number(
         self, width: int, element: str, *, within: tuple[int, int] | None = None, name: str = "", shorter: bool = False
     ) -> int:
-        """Consume ``width`` digits, or fewer if ``shorter`` is set, and check the value against ``within``."""
+        """Parse a number of ``width`` digits, or fewer if ``shorter`` is set, and check it is in range ``within``."""
         digits = self._digits(self.position, width)
         if len(digits) < width and not (shorter and digits):
             raise self._not(element)

@@ -1,6 +1,6 @@
 """Handling of replicas that should not lead, because their state is damaged or their account lacks JetStream.
 
-In both cases, the replica transfers leadership to a more suitable server. A damaged replica also keeps requesting a
+A replica that should not lead transfers leadership to a more suitable server. A damaged replica also keeps requesting a
 snapshot from the leader until the snapshot arrives.
 """
 
@@ -28,8 +28,8 @@ def renew_damaged(logs: ClusterLogs, now: Nanos) -> None:
 def hand_over_sleeping(logs: ClusterLogs, jetstream: JetStream, roster: Roster, now: Nanos) -> None:
     """Transfer leadership of streams whose account does not have JetStream enabled on this server.
 
-    The new leader is a server on which the account has JetStream. Servers disagree briefly during a rolling
-    configuration reload, or indefinitely if the operator missed a server.
+    Leadership moves to a server on which the stream's account has JetStream enabled. An account can have JetStream
+    enabled on only some servers during a rolling configuration reload, or if the operator forgot to update a server.
     """
     asleep = jetstream.sleeping_accounts()
     for known in jetstream.assignments() if asleep else []:
@@ -40,7 +40,8 @@ def hand_over_sleeping(logs: ClusterLogs, jetstream: JetStream, roster: Roster, 
             if awake:
                 last = max(progress[peer].match for peer in awake)
                 successors = [peer for peer in awake if progress[peer].match == last]
-                # Rotate through the successors, because a damaged successor may transfer leadership back.
+                # Choose a different successor on each attempt, because a damaged successor may transfer leadership
+                # back.
                 turn = group.raft.term // 2
                 group.raft.transfer(successors[turn % len(successors)], now)
                 group.touch()

@@ -1,6 +1,7 @@
-"""Detection of groups that have lost their quorum, with repeated advisories until it returns (EVT-ADV-013).
+"""Detection of Raft groups that have lost their quorum, and the advisories that report the loss (EVT-ADV-013).
 
-While a stream has no leader, every server that still has the stream's messages serves direct gets.
+The lost-quorum advisory is repeated until the group has a quorum again. While a stream has no leader, every server that
+still has the stream's messages serves direct gets.
 """
 
 from __future__ import annotations
@@ -22,7 +23,10 @@ from refjs.types.message import Message
 from refjs.types.units import SECOND, Nanos
 
 TIMEOUT: Final[Nanos] = 10 * SECOND
-"""How long a majority may be silent before clients are notified, and the repeat interval (CLU-MET-005)."""
+"""How long a group may be without a quorum before an advisory is published (CLU-MET-005).
+
+The lost-quorum advisory is repeated at the same interval.
+"""
 
 _ALONE: Final = (
     "JetStream has not established contact with a meta leader: most servers are offline, or this server was removed"
@@ -40,13 +44,16 @@ class LostQuorums:
         self._leaderless_streams = LeaderlessStreams()
 
     def look_after(self, jetstream: JetStream, now: Nanos) -> None:
-        """Report the streams that have no quorum. Every remaining member reports, because none can coordinate."""
+        """Publish an advisory for each stream that has lost its quorum.
+
+        Every remaining replica publishes its own lost-quorum advisory, because the stream has no leader to do so.
+        """
         reported, self._reported_at = self._reported_at, {}
         is_left_out = _is_silent(self._logs.groups[META], now) and self._roster.is_led(now)
         self._logs.left_out = self._roster.leaderless(now) if is_left_out else set()
         for group in self._logs.groups.values():
             is_lost = _is_lost(group, now)
-            # an excluded server leaves client responses to the cluster's members
+            # A server that is cut off from a working cluster does not answer clients, because the other servers will.
             group.lacks_quorum = is_lost and not is_left_out
             if is_lost:
                 last = reported.get(group.name)
@@ -71,7 +78,7 @@ class LostQuorums:
 
 
 def _is_lost(group: Group, now: Nanos) -> bool:
-    """Return whether contact with a majority has timed out, or an earlier quorum loss has not ended yet."""
+    """Return whether the group has had no quorum for too long, or has not yet recovered from losing its quorum."""
     if group.lacks_quorum and not group.raft.leader:
         return True
     heard_at = _followers_heard_at(group.raft, now) if group.raft.role is Role.LEADER else group.silent_since()
@@ -91,9 +98,9 @@ def _followers_heard_at(raft: Raft, now: Nanos) -> Nanos:
 
 @final
 class LeaderlessStreams:
-    """The leaderless streams for which this server serves direct gets, by group (CLU-RD-003).
+    """The leaderless streams for which this server serves direct gets, keyed by Raft group (CLU-RD-003).
 
-    While a stream has a leader, only the leader responds, so a direct get is as fresh as any other read.
+    While a stream has a leader, only the leader responds to direct gets, so a direct get is as fresh as any other read.
     """
 
     def __init__(self) -> None:
@@ -115,7 +122,7 @@ class LeaderlessStreams:
 
 def _reader(host: StreamHost) -> Receiver:
     def receive(message: Message) -> bool:
-        """Serve a direct get from the host's current replica, which a snapshot may have replaced."""
+        """Serve a direct get. Look up the replica on each call, because installing a snapshot replaces it."""
         direct = DirectGet(host.engine, host.account, host.replica.stream, host.lose)
         return direct.receive(message)
 

@@ -1,4 +1,4 @@
-"""The meta leader's duties: maintaining the cluster's membership and keeping all replicas on members."""
+"""The meta leader's duties: adding servers to the cluster, and moving replicas off servers that were removed."""
 
 from __future__ import annotations
 
@@ -25,7 +25,10 @@ ABSENCE: Final[Nanos] = 5 * MINUTE
 
 @final
 class MembershipManager:
-    """Manages the cluster's membership on the meta leader. On other servers, it only tracks removals."""
+    """Manages the cluster's membership while this server is the meta leader.
+
+    On a server that is not the meta leader, the membership manager only tracks which servers were removed.
+    """
 
     def __init__(self, logs: ClusterLogs, roster: Roster) -> None:
         self._logs = logs
@@ -51,11 +54,13 @@ class MembershipManager:
         self._move_from_removed(jetstream, meta, now)
 
     def _complete(self, jetstream: JetStream, now: Nanos) -> None:
-        """Add one replica to each under-replicated stream for which a suitable member exists.
+        """Add one replica to each under-replicated stream for which a suitable server exists.
 
-        A member that the stream was removed from is not suitable, because that member is being drained (CLU-CHG-007).
+        A stream is never placed back on a server that it was removed from, because the operator is draining that server
+        (CLU-CHG-007).
         """
-        # ``short`` does not track the streams of accounts that have no JetStream on this server.
+        # If an account has no JetStream on this server, its under-replicated streams are not tracked in ``short``, so
+        # check all of its streams.
         short, asleep = self._logs.short, jetstream.sleeping_accounts()
         away = [str(server) for server in self._members if not self._roster.online(server, now)]
         for known in jetstream.assignments() if short or asleep else []:
@@ -65,7 +70,7 @@ class MembershipManager:
                     jetstream.propose(moved(known, known.config, chosen, now))
 
     def _one_more(self, known: AssignStream, unfit: list[str]) -> list[str]:
-        """Return the stream's servers plus one more, or an empty list if no server is needed or available."""
+        """Return the stream's servers plus one new server, or an empty list if none is needed or available."""
         without = [server for server in unfit if server not in known.peers]
         if all(server in known.peers or server in without for server in self._members):
             return []
@@ -83,7 +88,10 @@ class MembershipManager:
             self._logs.short = {group: [each for each in short[group] if each in self._members] for group in groups}
 
     def note_members(self, meta: Group) -> None:
-        """Record the committed members now, because a member may be removed again before the next periodic check."""
+        """Record the cluster's committed members as soon as they change.
+
+        The periodic membership check alone would miss a server that is added and removed between two checks.
+        """
         members = meta.raft.state.members
         if members.last_change <= meta.raft.commit:
             self._members.update(dict.fromkeys(members.now.everybody()))
@@ -114,12 +122,16 @@ class MembershipManager:
             return False
         if server in self._members or not status.leader or status.leader in self._members:
             return True
-        if status.leader not in self._removed:  # otherwise the server has just not learned of its leader's removal yet
+        if status.leader not in self._removed:  # a removed leader does not indicate a different cluster
             self._refuse(server, status.leader)
         return False
 
     def _refuse(self, server: ServerId, leader: str) -> None:
-        """Log once that ``server`` belongs to another cluster. Only an operator can decide which metadata to keep."""
+        """Log a warning, once, that ``server`` belongs to another cluster.
+
+        Two clusters are never merged automatically, because only an operator can decide which cluster's metadata to
+        keep.
+        """
         if server not in self._unknown_servers:
             self._unknown_servers[server] = None
             text = (

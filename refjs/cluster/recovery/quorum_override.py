@@ -1,8 +1,9 @@
 """Continuing without a majority after an operator has declared the other servers lost (CLU-MET-010).
 
-An operator lowers the meta group's quorum with ``META.RESCUE``. The override expires, so the operator must remove the
-lost servers from the cluster before then. A stream lowers its own quorum automatically if a majority of its servers was
-removed. An election among servers with empty logs normally needs every vote, but it does not wait for removed servers.
+An operator lowers the meta group's quorum with ``META.RESCUE``. The lowered quorum lasts five minutes, and the operator
+must remove the lost servers from the cluster within that time. A stream lowers its own quorum automatically if a
+majority of its servers was removed from the cluster. An election among servers with empty logs normally needs every
+vote, but it does not wait for removed servers.
 """
 
 from __future__ import annotations
@@ -34,7 +35,10 @@ class QuorumOverride:
         self._engine = engine
 
     def look_after(self, now: Nanos) -> None:
-        """End an expired meta quorum override, and lower the quorum of streams whose servers were removed."""
+        """Restore the meta group's quorum if the operator's override has expired.
+
+        Also lower the quorum of each stream that has lost its majority because servers were removed from the cluster.
+        """
         meta = self._logs.groups[META]
         if meta.rescued_until and (now >= meta.rescued_until or not meta.raft.state.members.lowered):
             meta.rescued_until = 0
@@ -54,7 +58,7 @@ class QuorumOverride:
                     group.raft.give_up(())
 
     def _go_on(self, group: Group, known: set[str], now: Nanos) -> None:
-        """Lower a group's quorum to a majority of the voters that are still cluster members or assigned servers."""
+        """Lower a group's quorum to a majority of its remaining voters, ignoring servers that were removed."""
         raft = group.raft
         left = [peer for peer in raft.peers if peer in known]
         if raft.me in left and len(left) < raft.state.members.quorum:

@@ -1,8 +1,9 @@
 """Recovery of single-replica streams with a damaged log, which resume from the data that is still readable.
 
-No other server has the lost data of such a stream. A group with more members is instead repaired from the other
-members. The metadata decides whether a group has other members, because the damaged log may be out of date. As a
-further safeguard, recovery waits long enough for any other leader of the group to make contact.
+If a single-replica stream loses data, no other server has a copy. A stream with several replicas is instead repaired
+from the other replicas. The number of replicas is taken from the cluster metadata, because the membership in a damaged
+log may be out of date. Before it resumes a damaged stream alone, the server waits long enough for any other leader of
+the stream to make contact.
 """
 
 from __future__ import annotations
@@ -37,7 +38,7 @@ class SingleReplicaRecovery:
         self._engine = engine
 
     def look_after(self, jetstream: JetStream, now: Nanos) -> None:
-        """Recover each fenced group that has no other member to restore it."""
+        """Recover each stream that has a damaged log and no other replica to restore the log from."""
         if not self._logs.groups[META].raft.leader:
             return
         for group in list(self._logs.groups.values()):
@@ -65,7 +66,8 @@ class SingleReplicaRecovery:
             more = f", and {last - applied} log entries" if last > applied else ""
             text = f"{label} from the readable part of its state: {lost}{more}"
         self._engine.log(Level.ERROR, f"{text}; the damaged file is kept next to the log")
-        # Use an upper bound for the last assigned sequence so that no sequence is assigned twice.
+        # The lost entries may have stored messages. Skip every stream sequence that the lost entries could have used,
+        # so that no sequence is assigned twice.
         given = stream.store.last_seq + max(0, last - applied)
         farewell = b"" if stream.config.mirror is not None else GroupCodec().encode(PassOver(given))
         raft.recover_as_sole_member(farewell, now, salvaged)
