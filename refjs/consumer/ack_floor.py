@@ -14,7 +14,8 @@ from refjs.types.units import Seq
 def move_on(floor: SequenceInfo, acked: Seq, delivered: SequenceInfo, pending: PendingSet) -> None:
     """Update the ack floor after one message leaves the set of unacknowledged messages.
 
-    The floor moves only if no unacknowledged message remains, or if the finished delivery was directly above the floor.
+    The ack floor advances only if no unacknowledged message remains, or if the message's consumer sequence immediately
+    follows the ack floor.
     """
     lowest = pending.first()
     if lowest is None:
@@ -26,8 +27,8 @@ def move_on(floor: SequenceInfo, acked: Seq, delivered: SequenceInfo, pending: P
 def move_through(floor: SequenceInfo, acked: SequenceInfo, delivered: SequenceInfo, pending: PendingSet) -> None:
     """Update the ack floor after an ack that also covers all earlier messages (CON-ACK-004).
 
-    The new floor is the first delivery of the acknowledged message, or ``delivered`` if no unacknowledged message
-    remains.
+    The ack floor moves to the position at which the acknowledged message was first delivered. If no unacknowledged
+    message remains, the ack floor moves to the consumer's latest delivery.
     """
     reached = acked if pending.lowest() else delivered
     floor.consumer_seq, floor.stream_seq = reached.consumer_seq, reached.stream_seq
@@ -36,7 +37,8 @@ def move_through(floor: SequenceInfo, acked: SequenceInfo, delivered: SequenceIn
 def move_past_purged(floor: SequenceInfo, first_seq: Seq, delivered: SequenceInfo, pending: PendingSet) -> None:
     """Raise the ack floor after a purge of the messages below ``first_seq``.
 
-    A filtered purge can leave unacknowledged messages below ``first_seq``. The floor stays below those messages.
+    A filtered purge can leave unacknowledged messages below ``first_seq``. The ack floor never moves past an
+    unacknowledged message that survived a purge.
     """
     lowest = pending.first()
     stream_seq = (first_seq if lowest is None else min(first_seq, lowest.seq)) - 1

@@ -1,7 +1,8 @@
 """Defaults and validation for consumer configurations, including updates and the limits set by the stream.
 
-A configuration can break several rules, and the response reports only the first error. The checks therefore run in the
-same order as in nats-server (CON-API-004, CON-CFG-032). The checks read the stream's configuration but not its state.
+A consumer configuration can break several rules, and the response reports only the first error. The checks run in the
+same order as in nats-server, so that both servers report the same error (CON-API-004, CON-CFG-032). Validating a
+consumer reads the stream's configuration but not the stream's state.
 """
 
 from __future__ import annotations
@@ -97,8 +98,8 @@ def with_defaults(
 def replicas_of(config: ConsumerConfig, stream: StreamConfig) -> int:
     """Return the number of replicas that a consumer requests (CLU-PLC-005).
 
-    The default is 1 for an ephemeral consumer on a stream with limits retention. All other consumers default to the
-    stream's replica count.
+    An ephemeral consumer on a stream with limits retention has one replica by default. Durable consumers, and all
+    consumers on interest or work queue streams, default to the stream's replica count.
     """
     inherits = config.durable_name or stream.retention is not Retention.LIMITS
     return config.num_replicas or (stream.num_replicas if inherits else 1)
@@ -107,7 +108,7 @@ def replicas_of(config: ConsumerConfig, stream: StreamConfig) -> int:
 def check(config: ConsumerConfig, stream: StreamConfig) -> ApiError | None:
     """Return the first validation error in a consumer configuration, or None (CON-CFG-032).
 
-    The defaults must already be filled in.
+    The caller must first fill in the consumer's defaults with ``with_defaults``.
     """
     return (
         _check_names(config)
@@ -143,10 +144,10 @@ def check_new(config: ConsumerConfig, stream: StreamConfig, others: list[list[st
 
 
 def check_unique(config: ConsumerConfig, stream: StreamConfig, others: list[list[str]]) -> ApiError | None:
-    """Return an error if the filters overlap those of another consumer of the work queue (STR-RET-002).
+    """Return an error if a consumer's filters overlap those of another consumer of a work queue (STR-RET-002).
 
-    An update runs this check first. A consumer without filters passes the check, so an update can remove all of a
-    consumer's filters.
+    When a consumer is updated, overlapping filters are reported before changes to immutable fields. A consumer without
+    filters passes the overlap check, so an update can remove all of a consumer's filters.
     """
     if stream.retention is not Retention.WORK_QUEUE or is_for_servers(config):
         return None
@@ -166,9 +167,9 @@ def _of_client(config: ConsumerConfig) -> dict[str, str]:
 
 
 def check_update(old: ConsumerConfig, new: ConsumerConfig) -> ApiError | None:
-    """Return an error if the update changes an immutable field, or None (CON-CFG-033).
+    """Return an error if a consumer update changes an immutable field, or None (CON-CFG-033).
 
-    The defaults must already be filled in for both configurations.
+    The defaults must already be filled in for both the old and the new configuration.
     """
     fixed = (
         ("deliver policy", old.deliver_policy is not new.deliver_policy),
@@ -252,7 +253,7 @@ def _fill_numbers(config: ConsumerConfig) -> None:
 def _is_durable(config: ConsumerConfig, known: ConsumerConfig | None) -> bool:
     """Return whether the consumer is kept while it has no clients.
 
-    For an update, the existing configuration (``known``) decides.
+    If a consumer is being updated, its existing configuration (``known``) determines whether it is durable.
     """
     return bool(config.durable_name) if known is None else bool(known.durable_name) or not known.inactive_threshold
 

@@ -1,8 +1,9 @@
 """The state machine of a consumer, driven by log entries (docs/decisions/0002).
 
-The state consists of the consumer's position in the stream, its deliveries and its unacknowledged messages. The state
-does not include clients: ``request_queue`` holds the pull requests, and the broker sends the messages. The consumer
-never reads the stream. The replica reports stream changes by calling ``stored`` and ``removed``.
+A consumer's state consists of its position in the stream, its deliveries and its unacknowledged messages. Pull requests
+are not part of a consumer's replicated state. ``request_queue`` holds the pull requests, and the broker sends the
+messages. The consumer state machine never reads messages from the stream. The replica notifies the consumer of new and
+removed messages by calling ``stored`` and ``removed``.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ SHORTEST_WAIT_NS: Final[Nanos] = MILLISECOND
 
 @final
 class Delivery:
-    """The numbers in the ack subject of one delivery (CON-DLV-001)."""
+    """The sequences, delivery count and pending count that appear in one delivery's ack subject (CON-DLV-001)."""
 
     __slots__ = ("consumer_seq", "deliveries", "pending", "seq")
 
@@ -56,7 +57,7 @@ class Delivery:
 
 @final
 class Applied:
-    """The result of applying a consumer entry: the delivered, the acknowledged and the exhausted messages."""
+    """The messages that were delivered, were acknowledged or reached ``max_deliver`` when a log entry was applied."""
 
     __slots__ = ("deliveries", "exhausted", "removed")
 
@@ -76,7 +77,9 @@ class Start:
         self.seq = seq
         self.num_pending = num_pending
         self.first = first
-        """The initial messages of a ``last_per_subject`` consumer, which it delivers before it continues at ``seq``."""
+        """The sequence of the last message on each subject, which a ``last_per_subject`` consumer delivers before it
+        continues at ``seq``.
+        """
 
 
 @final
@@ -87,16 +90,18 @@ class Consumer:
         self.name = name
         """The consumer's name in the API.
 
-        A server-generated name is stored here but not in ``config`` (CON-API-011).
+        If the server generated the consumer's name, the name does not appear in the consumer's configuration
+        (CON-API-011).
         """
         self.config = config
         self.created = created
         self.filters = patterns_of(config)
         self.next_seq: Seq = start.seq
         self.first: OrderedDict[Seq, None] = OrderedDict.fromkeys(start.first)
-        """The undelivered initial messages of a ``last_per_subject`` consumer, in ascending order.
+        """The sequences from a ``last_per_subject`` consumer's initial snapshot that are not delivered yet, in
+        ascending order.
 
-        Removing the first key is fast in an ``OrderedDict`` and slow in a plain dict.
+        An ``OrderedDict`` is used because removing the first key of a plain dict is slow.
         """
         before = (start.first[0] if start.first else start.seq) - 1
         self.delivered = SequenceInfo(0, before)
@@ -123,7 +128,7 @@ class Consumer:
     def removed(self, message: StoredMessage, timestamp: Nanos, *, purged: bool = False) -> Delivery | None:
         """Forget a message that was removed from the stream (CON-PRG-004).
 
-        Return the message's delivery if the message was unacknowledged, and None otherwise.
+        If the removed message was awaiting an ack, return its sequences and delivery count, and otherwise return None.
         """
         seq = message.seq
         count = self.deliveries.pop(seq, 1)
@@ -155,7 +160,7 @@ class Consumer:
         ack_floor.move_past_purged(self.ack_floor, first_seq, self.delivered, self.pending)
 
     def outstanding(self) -> list[Seq]:
-        """Return the sequences of the delivered but unacknowledged messages, including the exhausted messages."""
+        """Return the sequences of all unacknowledged messages, including those that reached ``max_deliver``."""
         return [*(seq for seq, _ in self.pending.items()), *self.exhausted]
 
     def owes(self, message: StoredMessage) -> bool:
@@ -245,20 +250,24 @@ class Consumer:
             self._ack_one(entry.seq, entry.timestamp, applied)
 
     def _ack_through(self, seq: Seq, consumer_seq: Seq, timestamp: Nanos, applied: Applied) -> None:
-        """Acknowledge all messages up to ``seq``. An ack for a finished or unknown delivery has no effect."""
+        """Acknowledge all messages up to ``seq``.
+
+        An ack has no effect if its delivery is unknown or has already been acknowledged.
+        """
         acked = self.pending.through(seq) if seq <= self.delivered.stream_seq else []
         if acked and self.ack_floor.consumer_seq < consumer_seq <= self.delivered.consumer_seq:
             acknowledged = self.pending.get(seq)
             for pending_seq in acked:
                 self._forget(pending_seq)
             applied.removed += acked
-            # Later messages may have been delivered before this message was redelivered, and their acks are still
-            # outstanding. The floor therefore moves only to this message's first delivery.
+            # Move the ack floor only to the first delivery of the acknowledged message. Messages with higher stream
+            # sequences may have been delivered before the redelivery, and may still be unacknowledged.
             first = consumer_seq if acknowledged is None else acknowledged.consumer_seq
             ack_floor.move_through(self.ack_floor, SequenceInfo(first, seq), self.delivered, self.pending)
             self.ack_floor.last_active = timestamp
         elif seq > self.delivered.stream_seq and self.config.ack_policy is AckPolicy.FLOW_CONTROL:
-            self.ack_floor.last_active = timestamp  # An ack from before a reset counts as activity (CON-ACK-003).
+            # An ack for a delivery from before a consumer reset still updates ``last_active`` (CON-ACK-003).
+            self.ack_floor.last_active = timestamp
 
     def _ack_one(self, seq: Seq, timestamp: Nanos, applied: Applied) -> None:
         """Acknowledge one message, even if it has reached ``max_deliver`` (CON-ACK-002, CON-ACK-016).
@@ -273,7 +282,8 @@ class Consumer:
             self.deliveries.pop(seq, None)
             applied.removed.append(seq)
         elif 0 < seq < self.next_seq:
-            applied.removed.append(seq)  # Already acknowledged, or delivered before a reset (CON-RST-003).
+            # The message was already acknowledged, or was delivered before the consumer was reset (CON-RST-003).
+            applied.removed.append(seq)
 
     def _forget(self, seq: Seq) -> None:
         self.pending.remove(seq)
@@ -296,7 +306,9 @@ class Consumer:
         if isinstance(entry, Requeue):
             self.pending.put_back(entry.seq)
             return
-        if entry.delay > 0:  # The nak delay is extended by the growth of the backoff.
+        # If the consumer has a backoff, the nak delay is extended by the difference between the current backoff
+        # interval and the first interval.
+        if entry.delay > 0:
             grown = self.ack_wait(self.deliveries.get(entry.seq, 1)) - self.ack_wait(1)
             self.pending.restart(entry.seq, entry.timestamp + entry.delay + grown)
             self.delivered.last_active = entry.timestamp
@@ -312,7 +324,9 @@ class Consumer:
         self.timestamp = max(self.timestamp, entry.timestamp)
         limit = self.config.max_deliver
         for seq in self.pending.expired(entry.timestamp):
-            if limit == 1 or 0 < limit < self.deliveries.get(seq, 1):  # Other cases are exhausted later (CON-ACK-013).
+            # A message that was redelivered exactly up to ``max_deliver`` is requeued here, and the consumer gives up
+            # on the message only when it next tries to deliver it (CON-ACK-013).
+            if limit == 1 or 0 < limit < self.deliveries.get(seq, 1):
                 self._give_up(seq, entry.timestamp, applied)
             else:
                 self.pending.queue(seq)
@@ -320,7 +334,7 @@ class Consumer:
     def _give_up(self, seq: Seq, timestamp: Nanos, applied: Applied) -> None:
         """Stop waiting for the ack of a message that has reached ``max_deliver`` (CON-ACK-012).
 
-        The ack floor does not move.
+        Giving up on a message does not advance the consumer's ack floor.
         """
         if self.pending.remove(seq) is None:
             return
@@ -330,13 +344,16 @@ class Consumer:
         applied.exhausted.append(seq)
 
     def _skip(self, entry: Skip) -> None:
-        """Move past the messages that the filters exclude, if the consumer has delivered nothing yet (CON-POS-014)."""
+        """Skip the messages that the filters exclude, if the consumer has delivered nothing yet (CON-POS-014)."""
         if entry.revision == self.revision and not self.delivered.consumer_seq and not self.ack_floor.stream_seq:
             self.next_seq = max(self.next_seq, entry.seq)
             self.delivered.stream_seq = max(self.delivered.stream_seq, entry.seq - 1)
 
     def _reset(self, entry: Reset) -> None:
-        """Forget all deliveries and move to the new start position. The replica then recomputes ``num_pending``."""
+        """Forget all deliveries and move the consumer to its new start position.
+
+        After a consumer reset, the replica recomputes the consumer's ``num_pending``.
+        """
         seq = entry.seq or self._first_unresolved_seq()
         self.revision += 1
         self.next_seq = seq
@@ -350,7 +367,8 @@ class Consumer:
     def _first_unresolved_seq(self) -> Seq:
         """Return the sequence at which a reset without an explicit sequence restarts the consumer.
 
-        The consumer restarts after the ack floor and after any exhausted messages directly above the floor.
+        A reset consumer restarts after its ack floor, and also skips any messages directly above the floor that reached
+        ``max_deliver``.
         """
         lowest = self.pending.get(self.pending.lowest())
         if lowest is not None and lowest.consumer_seq > self.ack_floor.consumer_seq + 1:

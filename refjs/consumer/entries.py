@@ -10,10 +10,11 @@ from refjs.types.units import Nanos, Seq
 
 @final
 class Deliver:
-    """Deliver the messages at ``seqs`` in the given order. The list can contain redeliveries and new messages.
+    """Deliver the messages at ``seqs`` in the given order. One entry can mix redeliveries and new messages.
 
-    ``revision`` identifies the consumer configuration under which the leader chose the messages. If the configuration
-    has changed since then, the entry delivers nothing, because it could skip messages that match the new filters.
+    ``revision`` identifies the consumer configuration under which the leader chose the messages. If the consumer was
+    updated after the leader chose the messages, the ``Deliver`` entry has no effect. Applying an outdated ``Deliver``
+    entry could skip messages that match the consumer's new filters.
     """
 
     __slots__ = ("revision", "seqs", "timestamp")
@@ -118,7 +119,7 @@ class Requeue:
 class Skip:
     """Move the consumer to ``seq`` because no earlier message matches its filters (CON-POS-014).
 
-    The entry has no effect if the consumer was updated or reset after ``revision``.
+    A ``Skip`` entry has no effect if the consumer was updated or reset after the entry was proposed.
     """
 
     __slots__ = ("revision", "seq", "timestamp")

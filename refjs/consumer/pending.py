@@ -1,7 +1,7 @@
 """A consumer's unacknowledged messages, with their ack deadlines and the redelivery queue.
 
-Adding, acknowledging or expiring a message takes logarithmic time in the number of unacknowledged messages. The size of
-the stream does not affect the cost.
+Adding, acknowledging or expiring a message takes logarithmic time in the number of unacknowledged messages. The cost of
+tracking unacknowledged messages does not depend on the size of the stream.
 """
 
 from __future__ import annotations
@@ -15,11 +15,14 @@ from typing import Final, final
 from refjs.types.units import Nanos, Seq
 
 _NEVER: Final[Nanos] = (1 << 63) - 1
-"""The latest deadline that can be encoded, about three centuries after 1970. Later deadlines are clamped to it."""
+"""The latest ack deadline that can be encoded, about three centuries after 1970.
+
+Any later ack deadline is clamped to this maximum.
+"""
 
 _SOON: Final[Nanos] = 1 << 61
 _CHECKED_EVERY: Final = 256
-"""The number of added messages between two checks of whether the pending set needs compaction."""
+"""The number of deliveries after which the consumer checks whether to free the records of acknowledged messages."""
 
 
 @final
@@ -33,7 +36,10 @@ class Pending:
         self.consumer_seq = consumer_seq
         self.deadline = deadline
         self.is_timed = False
-        """Whether the message's deadline is tracked in the timer heap because it is out of delivery order."""
+        """Whether the message's ack deadline is kept in the heap ``_timers``.
+
+        The heap holds only ack deadlines that were changed or that do not follow the order of delivery.
+        """
         self.is_removed = False
 
 
@@ -44,20 +50,24 @@ class PendingSet:
     def __init__(self) -> None:
         self._pending: dict[Seq, Pending] = {}
         self._row: list[Pending] = []
-        """The messages in the order of their first delivery.
+        """The unacknowledged messages in the order of their first delivery.
 
-        Sequences ascend, and so do the deadlines that are not in the timer heap. Removed messages stay in the list
-        until the next compaction.
+        The list is sorted by stream sequence, and also by ack deadline except for the deadlines kept in the heap
+        ``_timers``. An acknowledged message is only marked as removed, and stays in the list until ``_compact`` runs.
         """
         self._lowest_at = 0
         """The index in ``_row`` at which the search for the lowest unacknowledged message starts."""
         self._next_at = 0
         """The index in ``_row`` at which the search for the next ack deadline starts."""
         self._timers: list[tuple[Nanos, Seq]] = []
-        """A heap of the deadlines that are out of delivery order. Stale deadlines are removed lazily."""
+        """A heap of the ack deadlines that do not follow the order in which the messages were delivered.
+
+        Outdated ack deadlines are removed from the heap lazily.
+        """
         self._last_wait: Nanos = 0
         self._unchecked = 0
-        self._due: OrderedDict[Seq, None] = OrderedDict()  # A plain dict is slow at removing its first key.
+        # An ``OrderedDict`` is used because removing the first key of a plain dict is slow.
+        self._due: OrderedDict[Seq, None] = OrderedDict()
 
     def __len__(self) -> int:
         return len(self._pending)
@@ -216,7 +226,7 @@ class PendingSet:
         return found
 
     def check_invariants(self) -> None:
-        """Assert that the index, the delivery order, the timer heap and the redelivery queue are consistent."""
+        """Assert that all data structures that track the unacknowledged messages agree with each other."""
         unsettled = [pending for pending in self._row if not pending.is_removed]
         assert [pending.seq for pending in unsettled] == sorted(self._pending)
         assert all(self._pending[pending.seq] is pending for pending in unsettled)

@@ -1,8 +1,8 @@
 """The order in which the priority policies serve pull requests (CON-PRI).
 
-Requests with the same priority options share one queue, called a ``Line``. Each request has a turn number that orders
-it across all lines. The cost of finding the next request depends on the number of lines, and not on the number of
-requests.
+Pull requests with the same priority options share one queue, called a ``Line``. Each pull request has a turn number,
+which gives its position in the combined order of all queues. The cost of finding the next pull request depends on the
+number of distinct priority options, and not on the number of requests.
 """
 
 from __future__ import annotations
@@ -14,31 +14,35 @@ from typing import Final, final
 from refjs.consumer.request_queue import PriorityOptions, PullRequest, RequestOrder
 
 LAST_PRIORITY: Final = 10
-"""The priority of a request without a JSON body, which ranks after every priority that a client can specify."""
+"""The priority of a pull request without a JSON body, which is served after every priority that a client can specify.
+"""
 
 
 @final
 class Line:
-    """A queue of pull requests, ordered by turn number."""
+    """A queue of pull requests, each with a turn number that gives its position among all waiting requests."""
 
     def __init__(self) -> None:
         self._line: deque[tuple[int, PullRequest]] = deque()
         self._later = 0
-        """An offset that is added to every stored turn number, so that a whole line can move back in constant time."""
+        """An offset that is added to the position of every request in this queue.
+
+        Increasing the offset moves all of the queue's requests to the back of the serving order in constant time.
+        """
 
     def __len__(self) -> int:
         return len(self._line)
 
     def add(self, turn: int, request: PullRequest) -> None:
-        """Append ``request`` to the line. ``turn`` must be higher than all other turn numbers."""
+        """Append a pull request to this queue, with a position ``turn`` that is higher than all existing positions."""
         self._line.append((turn - self._later, request))
 
     def add_first(self, turn: int, request: PullRequest) -> None:
-        """Insert ``request`` at the front of the line."""
+        """Insert a pull request at the front of this queue."""
         self._line.appendleft((turn - self._later, request))
 
     def head(self) -> tuple[int, PullRequest] | None:
-        """Return the turn number and the request at the front of the line, or None."""
+        """Return the first waiting pull request with its position in the serving order, or None."""
         line = self._line
         while line:
             turn, request = line[0]
@@ -48,12 +52,12 @@ class Line:
         return None
 
     def take(self) -> tuple[int, PullRequest]:
-        """Remove the request at the front of the line, and return it with its turn number."""
+        """Remove the first pull request, and return it with its position in the serving order."""
         turn, request = self._line.popleft()
         return turn + self._later, request
 
     def put_back(self, turn: int, by: int) -> None:
-        """Add ``by`` to every turn number below ``turn``, which moves those requests to the back of the line."""
+        """Move the pull requests whose position is below ``turn`` to the back, by adding ``by`` to each position."""
         line, own = self._line, turn - self._later
         if line and line[-1][0] < own:
             self._later += by
@@ -63,15 +67,15 @@ class Line:
             line.append((early + by, request))
 
     def items(self) -> list[tuple[int, PullRequest]]:
-        """Return the waiting requests with their turn numbers."""
+        """Return the waiting pull requests with their positions in the serving order."""
         return [(turn + self._later, request) for turn, request in self._line if request.waiting]
 
     def compact(self) -> None:
-        """Free the slots of the requests that are no longer waiting."""
+        """Remove the pull requests that are no longer waiting from this queue."""
         self._line, self._later = deque(self.items()), 0
 
     def merge(self, other: Line) -> None:
-        """Move all waiting requests from ``other`` into this line."""
+        """Move all waiting pull requests from the queue ``other`` into this queue."""
         self._line, self._later = deque(sorted([*self.items(), *other.items()], key=_by_turn)), 0
         other._line.clear()
 
@@ -81,21 +85,21 @@ def _by_turn(item: tuple[int, PullRequest]) -> int:
 
 
 class _Lines(RequestOrder):
-    """The base class of the priority policies, which each choose the next request from several lines."""
+    """The base class of the priority policies, which each choose the next pull request from several queues."""
 
     def __init__(self) -> None:
         self._turn = 0
-        """The highest turn number assigned so far."""
+        """The highest position in the serving order that has been assigned to a pull request."""
         self._first = 1
-        """A lower bound for the turn numbers of all waiting requests."""
+        """A lower bound on the positions of all waiting pull requests in the serving order."""
 
     @abstractmethod
     def _line_of(self, request: PullRequest) -> Line:
-        """Return the line that ``request`` belongs to."""
+        """Return the queue that a pull request belongs in, based on the request's priority options."""
 
     @abstractmethod
     def _all_lines(self) -> list[Line]:
-        """Return all lines of this policy."""
+        """Return all pull request queues of this priority policy."""
 
     def add(self, request: PullRequest) -> None:
         self._turn += 1
@@ -106,9 +110,10 @@ class _Lines(RequestOrder):
         self._line_of(request).add_first(self._first, request)
 
     def _serve_head(self, line: Line, *, done: bool) -> None:
-        """Remove the first request of ``line`` if it is ``done``, and otherwise move it to the back.
+        """Remove the pull request that was just served if it is complete, and otherwise move it to the back.
 
-        Earlier requests that the policy skipped also move to the back (CON-PRI-008).
+        Any earlier pull requests that the priority policy skipped also move to the back of the serving order
+        (CON-PRI-008).
         """
         turn, request = line.take()
         passed = turn - self._first
@@ -121,9 +126,10 @@ class _Lines(RequestOrder):
             self.add(request)
 
     def _refuse_head(self, line: Line) -> None:
-        """Remove the first request of ``line`` because a message is too large for it (CON-PRI-009).
+        """Remove the first pull request of a queue because a message exceeds its byte limit (CON-PRI-009).
 
-        If the removed request was last in the overall order, the first request in that order moves to the back.
+        If the removed request was the last of all waiting pull requests, the first waiting request moves to the back of
+        the serving order.
         """
         *others, last = self.all()
         _, request = line.take()
@@ -149,8 +155,8 @@ class _Lines(RequestOrder):
 class Overflow(_Lines):
     """The ``overflow`` policy, which serves a request only if the consumer's backlog is large enough (CON-PRI-002).
 
-    A request is eligible if the consumer has reached its ``min_pending`` or its ``min_ack_pending``. Eligible requests
-    are served round-robin.
+    A pull request is eligible if the consumer's backlog has reached the request's ``min_pending`` or
+    ``min_ack_pending`` threshold. Eligible pull requests are served round-robin.
     """
 
     def __init__(self) -> None:
@@ -206,10 +212,10 @@ class Prioritized(_Lines):
         self._next = self._lines[0]
 
     def take_over(self, requests: list[PullRequest]) -> None:
-        """Add the requests that were waiting before the policy changed.
+        """Add the pull requests that were already waiting when the priority policy changed.
 
-        Requests that arrived under the ``prioritized`` policy are sorted by priority. All other requests keep their
-        order.
+        Requests that arrived under the ``prioritized`` policy are sorted by priority. Pull requests that arrived under
+        a different policy keep their existing order.
         """
         highest = 0
         for request in requests:
@@ -249,8 +255,8 @@ class Prioritized(_Lines):
 class Pinned(_Lines):
     """The ``pinned_client`` policy, which serves only the pinned client (CON-PRI-003).
 
-    A request with an outdated pin ID is rejected when its turn comes. A client that specifies no group is never pinned,
-    and it is served only while no other client is pinned.
+    A pull request with an outdated pin ID is rejected when it reaches the front of the queue. A client that specifies
+    no priority group is never pinned, and is served only while no other client is pinned.
     """
 
     def __init__(self, pin: str = "") -> None:
@@ -262,7 +268,8 @@ class Pinned(_Lines):
         self.pin = pin
         """The pin ID of the pinned client, or an empty string."""
         self.unpinned_requests: list[PullRequest] = []
-        """The requests with an outdated pin ID whose turn has come. The caller must reject these requests."""
+        """The pull requests that reached the front of the queue with an outdated pin ID, which the caller must reject.
+        """
 
     def _line_of(self, request: PullRequest) -> Line:
         name = request.priority_options.pin

@@ -15,12 +15,15 @@ from typing import Final, final
 from refjs.types.units import Nanos, Subject
 
 _LEFT_MAX: Final = 64
-"""The number of stale slots that the request queue tolerates before it considers compaction."""
+"""The number of leftover entries from ended pull requests that the queue tolerates before it cleans them up."""
 
 
 @final
 class PriorityOptions:
-    """The priority group fields of a pull request (CON-PRI). Zero or an empty string means that a field is unset."""
+    """The priority group fields of a pull request (CON-PRI).
+
+    A field that the client omitted is 0 or an empty string.
+    """
 
     __slots__ = ("group", "min_ack_pending", "min_pending", "pin", "priority")
 
@@ -44,8 +47,8 @@ UNBOUNDED: Final = -(1 << 62)
 class PullRequest:
     """A waiting pull request.
 
-    Times are in nanoseconds. ``expires`` and ``heartbeat`` are 0 if they are unset. A negative ``bytes_left`` means
-    that the request has no byte limit.
+    All times and durations of a pull request are in nanoseconds. ``expires`` and ``heartbeat`` are 0 if they are unset.
+    A negative ``bytes_left`` means that the request has no byte limit.
     """
 
     __slots__ = (
@@ -132,11 +135,11 @@ class RequestOrder(ABC):
 
     @abstractmethod
     def slots(self) -> int:
-        """Return the number of slots in the queue, including those of requests that have ended."""
+        """Return the number of entries in the queue, including ended requests that have not been removed yet."""
 
     @abstractmethod
     def compact(self) -> None:
-        """Free the slots of the requests that have ended."""
+        """Remove the pull requests that have ended from the queue."""
 
 
 @final
@@ -184,9 +187,9 @@ class RoundRobin(RequestOrder):
 class WaitQueue:
     """The waiting pull requests of a consumer, in the order in which they will be served.
 
-    The cost of adding, serving or removing a request grows only slightly with the length of the queue. A request that
-    ends before its turn is marked with ``waiting = False``. Its slots in the queue and in the heap of deadlines are
-    freed later.
+    The cost of adding, serving or removing a pull request grows only slightly with the length of the queue. A pull
+    request that ends before it reaches the front of the queue is only marked with ``waiting = False``. Ended pull
+    requests are removed lazily from the queue and from the heap of deadlines.
     """
 
     def __init__(self) -> None:
@@ -203,7 +206,7 @@ class WaitQueue:
         return self._count
 
     def order(self, turns: RequestOrder) -> None:
-        """Switch to the serving order ``turns``, which must be empty."""
+        """Move all waiting pull requests to a new serving order, ``turns``, which must not contain requests yet."""
         requests = self.all()
         turns.take_over(requests)
         for request in requests:
@@ -246,7 +249,7 @@ class WaitQueue:
             heappush(self._deadlines, (deadline, self._entries, request))
 
     def _compact(self) -> None:
-        """Free the queue slots and the deadlines of the requests that have ended."""
+        """Remove the pull requests that have ended from the queue and from the heap of deadlines."""
         self._turns.compact()
         self._deadlines = [entry for entry in self._deadlines if entry[2].waiting and entry[2].watched == entry[0]]
         heapify(self._deadlines)
@@ -275,15 +278,15 @@ class WaitQueue:
         self._leave(request)
 
     def give_back(self, request: PullRequest, size: int) -> None:
-        """Undo ``serve`` for a message that was not sent.
+        """Restore a pull request's message and byte allowance after a planned message was not sent.
 
-        If that message had completed the request, the request returns to the front of the queue.
+        If the unsent message would have completed the pull request, the request returns to the front of the queue.
         """
         if request.batch <= 0 or request.bytes_left == 0:
             self._turns.add_first(request)
             self._enter(request)
         elif not request.waiting:
-            return  # The request has ended for another reason in the meantime.
+            return  # The pull request ended for a reason other than reaching its message or byte limit.
         request.batch += 1
         if request.batch > 0:
             self.wanted += 1
@@ -319,7 +322,10 @@ class WaitQueue:
                 request.next_heartbeat = now + request.heartbeat
 
     def take_due(self, now: Nanos) -> PullRequest | None:
-        """Return the next request whose deadline has passed, or None. The caller must ``drop`` or ``beat`` it."""
+        """Return the next pull request that has expired or needs a heartbeat, or None.
+
+        The caller must either remove the request with ``drop`` or schedule its next heartbeat with ``beat``.
+        """
         deadline = self.next_deadline()
         if deadline is None or deadline > now:
             return None

@@ -1,8 +1,9 @@
 """Adjustments to the consumers that a server creates in order to mirror or source a stream (CON-SRC).
 
-The mirroring or sourcing server requests an ephemeral, unlisted consumer. With interest or work queue retention, a
-message must not be removed before it has been copied. Such streams therefore create a durable consumer with the ack
-policy ``flow_control`` instead.
+A server that mirrors or sources a stream requests an ephemeral consumer that is hidden from consumer lists. With
+interest or work queue retention, a message must not be removed before it has been copied. An origin stream with
+interest or work queue retention creates a durable consumer with the ack policy ``flow_control`` instead of the
+requested ephemeral consumer.
 """
 
 from __future__ import annotations
@@ -11,7 +12,10 @@ from refjs.types.config import AckPolicy, ConsumerConfig, Retention, StreamConfi
 
 
 def is_for_servers(config: ConsumerConfig) -> bool:
-    """Return whether the consumer serves a mirror or a source, which exempts it from work queue rules (CON-SRC-004)."""
+    """Return whether the consumer feeds a mirror or a source (CON-SRC-004).
+
+    A consumer that feeds a mirror or a source is exempt from the restrictions on work queue consumers.
+    """
     return config.direct or config.sourcing
 
 
@@ -34,7 +38,10 @@ def adapt(config: ConsumerConfig, stream: StreamConfig, suffix: str) -> None:
 
 
 def keep_start(config: ConsumerConfig, known: ConsumerConfig) -> None:
-    """Keep the start position of the existing sourcing consumer, so that a repeated request resumes (CON-SRC-005)."""
+    """Copy the start position of an existing mirror or source consumer into ``config`` (CON-SRC-005).
+
+    Keeping the start position lets a repeated create request resume the existing consumer.
+    """
     if config.sourcing:
         config.deliver_policy = known.deliver_policy
         config.opt_start_seq = known.opt_start_seq

@@ -52,7 +52,11 @@ class _BatchChecker:
         return error
 
     def _check(self, message: Publish, conditions: Conditions | None) -> ApiError | None:
-        """Run the checks in the order of STR-BAT-015, which differs from the order for a single publish."""
+        """Validate one message of an atomic batch.
+
+        The checks run in the order of rule STR-BAT-015, which differs from the order of the checks for a single
+        publish.
+        """
         stream = self._stream
         if conditions is not None and conditions.expected_last_msg_id:
             return table.ATOMIC_PUBLISH_UNSUPPORTED_HEADER_BATCH.filled(_LAST_MSG_ID)
@@ -89,9 +93,10 @@ class _BatchChecker:
         return None
 
     def _check_terms(self, conditions: Conditions) -> ApiError | None:
-        """Run the checks that depend only on the stream's configuration.
+        """Check the expected stream name and the TTL of a batch message against the stream's configuration.
 
-        If TTLs are disabled, an invalid TTL gets the same error as a valid TTL (STR-TTL-003).
+        If the stream does not allow per-message TTLs, a message with any TTL gets the "TTL disabled" error, even if the
+        TTL is invalid (STR-TTL-003).
         """
         config, profile = self._stream.config, self._stream.profile
         if conditions.expected_stream and conditions.expected_stream != config.name.encode():
@@ -110,7 +115,7 @@ class _BatchChecker:
     def _check_sequences(self, message: Publish, conditions: Conditions) -> ApiError | None:
         """Check the expected last sequence of the stream, and then of the subject (STR-BAT-007, STR-BAT-008).
 
-        Both checks take the earlier messages of the batch into account.
+        The expected sequences are checked as if the earlier messages of the batch had already been stored.
         """
         expected = conditions.expected_last_seq
         running = self._stream.store.last_seq + self._count

@@ -1,7 +1,7 @@
 """Compaction: moving the live messages out of a sparse segment, so that the segment's file can be deleted.
 
-Compaction changes only where bodies and index pages are on disk.  It does not change the stream's state.  The owner
-of the body store chooses the segment (``replica.stream_log``, ``cluster.group_bodies``).
+Compaction changes only where message bodies and index pages are on disk. Compaction does not change the logical state
+of the stream. The modules ``replica.stream_log`` and ``cluster.group_bodies`` choose which segment file to compact.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from refjs.stream.store import MessageStore
 from refjs.types.units import Seq
 
 _PAGE_COST: Final = 16
-"""Searching or rewriting one index page costs about as much as moving this many messages."""
+"""The cost of searching or rewriting one index page during compaction, expressed as a number of moved messages."""
 
 
 def seqs_in_segment(store: MessageStore, segment: int) -> list[Seq]:
@@ -28,8 +28,9 @@ def seqs_in_segment(store: MessageStore, segment: int) -> list[Seq]:
 def empty_segment(store: MessageStore, segment: int, start: Seq = 0, most: int = 1 << 60) -> Seq:
     """Move the live message bodies and index pages out of ``segment``.
 
-    A body that cannot be read is not moved. One call begins at the sequence ``start`` and does about as much work as
-    moving ``most`` messages. The return value is the ``start`` for the next call, or 0 if the segment is finished.
+    Compaction skips any message body that cannot be read from disk. Each call starts at the sequence ``start`` and
+    stops after about ``most`` messages, or an equivalent amount of work on index pages. Return the sequence at which
+    the next call should start, or 0 if compaction of the segment is complete.
     """
     pages, body_store = store.pages, store.body_store
     assert pages is not None

@@ -1,6 +1,6 @@
 """The ``Nats-*`` headers with which a publisher attaches conditions to a message (STR-DUP, STR-EXP, STR-ROL).
 
-The conditions are parsed from the message's header block, so a log entry does not need a second copy of them.
+Publish conditions are parsed from the message's headers, so a log entry does not store the conditions separately.
 """
 
 from __future__ import annotations
@@ -14,13 +14,19 @@ from refjs.wire.headers import CRLF
 
 ABSENT: Final = -1
 IMPOSSIBLE: Final = U64_MAX
-"""The value used for an expected sequence that is not a number. This value never matches a sequence (STR-EXP-002)."""
+"""The placeholder for an expected-sequence header that is not a number.
+
+The placeholder never matches a real sequence, so the publish is rejected (STR-EXP-002).
+"""
 _MSG_ID: Final = b"Msg-Id:"
 
 
 @final
 class Conditions:
-    """The conditions of one publish. A header that is missing or has no value is ``ABSENT`` or an empty string."""
+    """The conditions that the ``Nats-*`` headers attach to one published message.
+
+    If a header is missing or has no value, the corresponding attribute is ``ABSENT`` or an empty string.
+    """
 
     __slots__ = (
         "expected_last_msg_id",

@@ -1,8 +1,8 @@
 """Validation of stream configurations: defaults, conflicting options, and the changes that an update may make.
 
-A configuration can break several rules, and the response reports only the first error. The checks therefore run in the
-same order as in nats-server (STR-CRT-001, STR-CFG-041, STR-UPD-003). The functions in this module depend only on
-configurations, never on a stream's state.
+A stream configuration can break several rules, and the response reports only the first error. The checks run in the
+same order as in nats-server, so that both servers report the same error (STR-CRT-001, STR-CFG-041, STR-UPD-003). The
+functions in this module depend only on configurations, never on a stream's state.
 """
 
 from __future__ import annotations
@@ -63,7 +63,7 @@ def check_name(config: StreamConfig, name: str) -> ApiError | None:
 def check_create(config: StreamConfig) -> ApiError | None:
     """Return an error if ``config`` has an option that a new stream cannot have (STR-CRT-001).
 
-    This check runs before the defaults are filled in.
+    The options of a new stream are checked as the client sent them, before defaults are filled in.
     """
     if config.sealed:
         return _invalid("stream configuration for create can not be sealed")
@@ -77,8 +77,8 @@ def with_defaults(
 ) -> StreamConfig | ApiError:
     """Return ``config`` with its defaults filled in, or an error if the configuration is invalid (STR-CFG-041).
 
-    With ``pedantic``, a value that would be corrected silently is rejected instead (STR-CFG-039). ``others`` holds the
-    configurations of the streams that this stream could mirror or source.
+    In pedantic mode, the server rejects a configuration value that it would otherwise correct silently (STR-CFG-039).
+    ``others`` holds the configurations of the streams that this stream could mirror or source.
     """
     refused = _check_texts(config) or _check_replicas(config)
     if refused is None and pedantic:
@@ -116,7 +116,8 @@ def with_update(old: StreamConfig, new: StreamConfig, profile: Profile = DEFAULT
     """
     if new.max_consumers != old.max_consumers and not profile.updates_max_consumers:
         return _invalid("stream configuration update can not change MaxConsumers")
-    # Check the counter options again, because delete markers may have enabled TTLs since the first check (STR-CFG-031).
+    # Validate the counter options again. Enabling delete markers also enables per-message TTLs, which a counter stream
+    # must not use (STR-CFG-031).
     refused = check_counter(new)
     if refused is not None:
         return refused
@@ -166,7 +167,7 @@ def _check_replicas(config: StreamConfig) -> ApiError | None:
 
 
 def _check_pedantic_limits(config: StreamConfig) -> ApiError | None:
-    """Reject limits below -1, which a non-pedantic request would change to -1 (STR-CFG-039)."""
+    """Reject stream limits below -1, which the server would change to -1 outside pedantic mode (STR-CFG-039)."""
     limits = (
         ("max_msgs", config.max_msgs),
         ("max_msgs_per_subject", config.max_msgs_per_subject),
@@ -219,7 +220,9 @@ def _check_age(config: StreamConfig) -> ApiError | None:
 def _fill_duplicate_window(config: StreamConfig, profile: Profile, *, pedantic: bool) -> ApiError | None:
     """Set the default duplicate window if ``config`` has none, and validate the window (STR-CFG-018)."""
     if config.duplicate_window == 0 and _copies(config) and not (config.sources and profile.window_of_sources):
-        return None  # By default, every message of the origin is copied, whatever its message ID (STR-DUP-005).
+        # A mirror or sourcing stream has no duplicate window by default, so it copies every message regardless of the
+        # message ID (STR-DUP-005).
+        return None
     if config.duplicate_window == 0:
         config.duplicate_window = DUPLICATE_WINDOW_DEFAULT_NS
         if 0 < config.max_age < DUPLICATE_WINDOW_DEFAULT_NS:
@@ -303,5 +306,5 @@ def _check_placement(config: StreamConfig) -> ApiError | None:
 
 
 def _sealed(config: StreamConfig) -> StreamConfig:
-    """Return a copy of ``config`` with the options that sealing a stream forces (STR-UPD-004)."""
+    """Return a copy of ``config`` with the settings that every sealed stream must have (STR-UPD-004)."""
     return replace(config, max_age=0, discard=Discard.NEW, deny_delete=True, deny_purge=True, allow_rollup_hdrs=False)

@@ -1,8 +1,9 @@
 """Log entries for mirrored and sourced messages, and the position up to which each origin has been copied.
 
-Each entry holds the origin sequence of the previously copied message. An entry is applied only if that previous message
-was copied. As a result, a message that a full stream rejects blocks the later messages instead of being lost, and a
-message that arrives twice is stored once (P12).
+The log entry for a copied message includes the sequence that the previously copied message had in the origin stream. A
+copied message is stored only if its predecessor from the same origin stream was copied. If a full stream rejects a
+copied message, the later messages are rejected too, so copying never skips a message. A copied message that arrives
+twice is stored only once (P12).
 """
 
 from __future__ import annotations
@@ -16,16 +17,19 @@ from refjs.types.message import StoredMessage
 from refjs.types.units import Nanos, Seq, Subject
 
 MIRROR: Final = ""
-"""The key of a mirror's origin. The key of a source comes from ``origins.source_key``."""
+"""The key under which a mirror records its progress in the origin stream.
+
+A stream with sources uses one key per source, built by ``origins.source_key``.
+"""
 
 
 @final
 class Copied:
     """A log entry that copies the message with sequence ``seq`` from the origin stream ``key``.
 
-    ``previous`` is the origin sequence of the previously copied message, or 0 if there is none. ``identity`` identifies
-    the origin stream, and changes if that stream is deleted and created again. ``identity`` is empty if the origin does
-    not report one.
+    ``previous`` is the sequence that the previously copied message had in the origin stream, or 0 if there is none.
+    ``identity`` identifies the origin stream, and changes if that stream is deleted and created again. ``identity`` is
+    empty if the origin stream's server does not report stream identities.
     """
 
     __slots__ = ("identity", "key", "message", "previous", "seq")
@@ -40,7 +44,7 @@ class Copied:
 
 @final
 class PassOver:
-    """A log entry that advances a mirror past ``seq``, because its origin has no more messages up to that sequence."""
+    """A log entry that makes a mirror skip the sequences up to ``seq``, which hold no message in the origin stream."""
 
     __slots__ = ("seq",)
 
@@ -50,7 +54,7 @@ class PassOver:
 
 @final
 class Unexpected:
-    """The outcome for a copied message that is out of order: it is a duplicate, or an earlier message is missing."""
+    """The result of applying a copied message that was already copied or whose predecessor is missing."""
 
     __slots__ = ()
 
@@ -68,28 +72,39 @@ class Position:
 
 @final
 class Positions:
-    """The copy position of each origin of a stream. A position is kept after its source is removed (STR-UPD-011)."""
+    """The last sequence that a stream has copied from each of its origin streams.
+
+    The last copied sequence of a source is remembered even after the source is removed from the configuration
+    (STR-UPD-011).
+    """
 
     def __init__(self) -> None:
         self._known: dict[str, Position] = {}
 
     def find(self, key: str) -> Position | None:
-        """Return the copy position of the origin ``key``, or None if no message has been copied from that origin."""
+        """Return how far the origin stream ``key`` has been copied, or None if no message has been copied yet."""
         return self._known.get(key)
 
     def follows(self, entry: Copied) -> bool:
-        """Return whether ``entry`` is the next message of its origin, or the first message of a recreated origin."""
+        """Return whether ``entry`` holds the next message to copy from its origin stream.
+
+        If the origin stream was deleted and recreated, the first message of the new stream is accepted as the next
+        message.
+        """
         known = self._known.get(entry.key)
         if known is None or (entry.previous == 0 and entry.identity != known.identity):
             return entry.previous == 0
         return entry.previous == known.seq < entry.seq
 
     def note(self, entry: Copied) -> None:
-        """Advance the position of the entry's origin to ``entry``."""
+        """Record that the message in ``entry`` is the last message copied from its origin stream."""
         self._known[entry.key] = Position(entry.seq, entry.identity)
 
     def recall(self, messages: list[StoredMessage]) -> None:
-        """Rebuild the positions from the source headers of ``messages``, which must be in order (STR-SRC-007)."""
+        """Rebuild the last copied sequence of each source from ``Nats-Stream-Source`` headers (STR-SRC-007).
+
+        ``messages`` must be sorted by sequence.
+        """
         for message in messages:
             origin = read_origin(message.headers()) if message.header_size else None
             if origin is not None:
@@ -101,7 +116,7 @@ class Positions:
         self._known[MIRROR] = Position(last_seq, b"")
 
     def write(self, writer: Writer) -> None:
-        """Append the canonical encoding of the positions."""
+        """Append the canonical encoding of the last copied sequence of every origin stream."""
         writer.u64(len(self._known))
         for key in sorted(self._known):
             writer.text(key)
@@ -110,7 +125,7 @@ class Positions:
 
     @classmethod
     def read(cls, reader: Reader) -> Positions:
-        """Decode the positions that ``write`` encoded."""
+        """Decode the last copied sequence of every origin stream, as encoded by ``write``."""
         positions = cls()
         for _ in range(reader.count()):
             key = reader.text()

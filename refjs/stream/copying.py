@@ -1,8 +1,8 @@
 """How a stream stores a message that is copied from another stream (STR-MIR-004, STR-SRC-013).
 
-The origin stream has already accepted the message, so an error cannot be reported to the publisher. Headers for
-features that this stream has not enabled are therefore ignored. If the message cannot be stored yet, the copying server
-holds it back.
+The origin stream has already acknowledged a copied message, so the destination stream cannot report an error to the
+publisher. The destination stream ignores, rather than rejects, headers for features that it has not enabled. If the
+destination stream cannot store a copied message yet, the leader pauses copying and retries later.
 """
 
 from __future__ import annotations
@@ -19,15 +19,17 @@ from refjs.types.units import Seq
 
 def refusal(stream: Stream, entry: Publish, *, mirrored: bool) -> ApiError | None:
     """Return the error that currently prevents the stream from storing a copied message, or None."""
-    full = stream.config.discard is Discard.NEW  # A rollup can bypass ``discard: new``.
+    # A rollup message can be accepted even if a ``discard: new`` stream is full.
+    full = stream.config.discard is Discard.NEW
     rollup = _rollup_of(stream, _conditions_of(entry)) if full else b""
     return _refusal(stream, entry, rollup, mirrored=mirrored)
 
 
 def copy(stream: Stream, entry: Publish, seq: Seq, *, wanted: bool) -> PublishOutcome:
-    """Apply a copied message.
+    """Store a message that a mirror or source has copied from its origin stream.
 
-    For a mirror, ``seq`` is the message's sequence in the origin. For a source, ``seq`` is 0.
+    For a mirror, ``seq`` is the message's sequence in the origin stream. For a source, ``seq`` is 0, because the
+    message gets a new sequence.
     """
     conditions = _conditions_of(entry)
     rollup, msg_id = _rollup_of(stream, conditions), b"" if conditions is None else conditions.msg_id

@@ -12,7 +12,8 @@ from refjs.types.message import StoredMessage
 
 _INTEGER: Final = re.compile(rb"[+-]?[0-9]+")
 _VALUE: Final = re.compile(rb'\s*\{\s*"val"\s*:\s*"([+-]?[0-9]+)"\s*\}\s*')
-_DIGITS_AT_ONCE: Final = 4_000  # This is below Python's limit on the digits in a string-to-integer conversion.
+# Long numbers are converted in chunks, because Python limits the number of digits that ``int`` can parse.
+_DIGITS_AT_ONCE: Final = 4_000
 
 
 def check_increment(conditions: Conditions, *, is_counter: bool, has_payload: bool) -> ApiError | None:

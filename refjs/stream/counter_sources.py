@@ -1,7 +1,8 @@
 """Counters that aggregate the counters of other streams (STR-CTR-004).
 
 The ``Nats-Counter-Sources`` header of an aggregated counter records the last value received for each origin stream and
-subject. A new value from an origin changes the total by its difference from the recorded value.
+subject. When a new counter value arrives from an origin stream, the aggregated total changes by the difference between
+the new value and the previous value from that stream.
 """
 
 from __future__ import annotations
@@ -65,7 +66,8 @@ def _with(block: bytes, text: bytes) -> bytes:
 def _read(block: bytes) -> _Sums:
     """Parse the ``Nats-Counter-Sources`` header.
 
-    Invalid values are ignored, because a client may have set the header.
+    Invalid values in the ``Nats-Counter-Sources`` header are ignored, because a client can set the header to arbitrary
+    text.
     """
     text = headers.get(block, HEADER)
     try:

@@ -1,10 +1,11 @@
 """Cron patterns with six fields: second, minute, hour, day, month and weekday (STR-SCH-001).
 
-A field is a list of numbers and ranges, each with an optional step. Months and weekdays can also be given by name. If
-both the day and the weekday are restricted, a date needs to match only one of the two fields.
+A cron field is a list of numbers and ranges, each with an optional step. Months and weekdays can also be given by name.
+If a cron pattern restricts both the day of the month and the weekday, a date needs to match only one of the two fields.
 
-Patterns match the local time of a time zone. A local time that is skipped when daylight saving time begins never
-matches. A local time that is repeated when daylight saving time ends matches twice.
+A cron pattern is matched against the local time in the schedule's time zone. A cron pattern never matches a local time
+that is skipped when daylight saving time begins. A cron pattern matches twice if its local time is repeated when
+daylight saving time ends.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ def utc(_time: Nanos) -> int:
 
 @final
 class Cron:
-    """A parsed cron pattern. The values of each field are in ascending order."""
+    """A parsed cron pattern, which stores the allowed values of each field in ascending order."""
 
     __slots__ = ("_any_day", "_any_weekday", "_days", "_hours", "_minutes", "_months", "_seconds", "_weekdays")
 
@@ -117,7 +118,10 @@ class Cron:
 
 
 def _change_within(at: int, ahead: int, offset: Offset) -> int:
-    """Return the time at which the UTC offset changes within 24 hours of ``at``, or else the end of those 24 hours."""
+    """Return the time at which the UTC offset changes within the 24 hours after ``at``.
+
+    If the UTC offset stays the same, return the time 24 hours after ``at``.
+    """
     low, high = at, at + _DAY
     if offset(high * SECOND) == ahead:
         return high

@@ -1,8 +1,9 @@
 """The duplicate window: the IDs of recently stored messages, with their sequences (STR-DUP).
 
-The window for an ID starts at the timestamp of the first message with that ID, and a duplicate does not extend the
-window. This module reads no clock. Times come from the timestamps of log entries, which never decrease, and from the
-messages of a backup, whose timestamps can decrease.
+The duplicate window for a message ID starts at the timestamp of the first message with that ID, and a duplicate does
+not extend the window. The duplicate window never reads a clock. The current time comes from the timestamps of log
+entries, which never decrease. During a restore, the times come from the messages in the backup, whose timestamps can be
+out of order.
 """
 
 from __future__ import annotations
@@ -31,9 +32,9 @@ class DuplicateWindow:
         self._encoded = EncodedIds()
 
     def find(self, msg_id: bytes, now: Nanos) -> Seq:
-        """Return the sequence stored with ``msg_id`` in the window that ends at ``now``, or 0.
+        """Return the sequence of the message with the ID ``msg_id``, or 0 if the ID is unknown or expired at ``now``.
 
-        The window does not change.
+        Looking up a message ID does not modify the duplicate window.
         """
         timestamp, seq = self._known.get(msg_id, _NEVER)
         return seq if now - timestamp < self.window else 0
@@ -51,13 +52,17 @@ class DuplicateWindow:
         self.ages.append(msg_id)
 
     def forget(self, now: Nanos) -> None:
-        """Drop the IDs whose window has expired at ``now``."""
+        """Drop the message IDs that are older than the duplicate window at the time ``now``."""
         self._put_in_order()
         while self.ages and now - self._known[self.ages[0]][0] >= self.window:
             del self._known[self.ages.popleft()]
 
     def _put_in_order(self) -> None:
-        """Sort the IDs by timestamp, because an old ID that is queued after a newer ID would expire too late."""
+        """Sort the message IDs by timestamp.
+
+        Message IDs expire from the front of the queue, so an old ID that is queued after a newer ID would expire too
+        late.
+        """
         if not self._is_ordered:
             self.ages = deque(sorted(self.ages, key=self._timestamp_of))
             self._encoded.invalidate()

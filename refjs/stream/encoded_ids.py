@@ -1,8 +1,8 @@
 """A cache of the duplicate window's encoding.
 
-Every checkpoint writes the whole duplicate window, which can hold a million message IDs. Most of the IDs are unchanged
-since the previous checkpoint, so their encoding is cached in blocks. The cache never affects the bytes that are
-written.
+Every checkpoint writes the whole duplicate window, which can hold a million message IDs. Most message IDs in the
+duplicate window are unchanged since the previous checkpoint, so their encoded bytes are cached in blocks. A checkpoint
+contains exactly the same bytes with or without the cache.
 """
 
 from __future__ import annotations
@@ -18,12 +18,18 @@ KnownIds: TypeAlias = dict[bytes, tuple[Nanos, Seq]]
 """The timestamp and sequence of the message that was stored with each ID."""
 
 _BLOCK: Final = 1000
-"""The number of IDs in a full block. When older IDs expire, at most one block has to be encoded again."""
+"""The maximum number of message IDs in one cached block.
+
+When the oldest message IDs expire, at most one cached block has to be encoded again.
+"""
 
 
 @final
 class _Block:
-    """The encoding of consecutive IDs.  The last ID and its sequence show whether the block has expired."""
+    """The cached encoding of consecutive message IDs from the duplicate window.
+
+    A cached block can be dropped after its last message ID has left the duplicate window.
+    """
 
     __slots__ = ("count", "data", "last_id", "last_seq")
 
@@ -40,21 +46,25 @@ class _Block:
         self.last_seq = known[self.last_id][1]
 
     def has_expired(self, known: KnownIds) -> bool:
-        """Return whether all IDs of the block have left the window.  An ID that was used again has a new sequence."""
+        """Return whether all message IDs in this cached block have left the duplicate window.
+
+        If a message ID expired and was then used again, the new use is recognized by its different sequence.
+        """
         return self.last_id not in known or known[self.last_id][1] != self.last_seq
 
 
 @final
 class EncodedIds:
-    """The encoding of a queue of IDs that grows at its end and expires from its front."""
+    """The cached encoding of a queue of message IDs, where new IDs are appended and the oldest IDs expire."""
 
     def __init__(self) -> None:
         self._blocks: deque[_Block] = deque()
 
     def invalidate(self) -> None:
-        """Drop the cache.
+        """Drop the cached encoding of the message IDs.
 
-        The owner must call this after any change to the queue other than appending or expiring IDs.
+        The duplicate window must call ``invalidate`` whenever it reorders message IDs or removes an ID that has not
+        expired.
         """
         self._blocks.clear()
 

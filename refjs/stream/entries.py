@@ -1,7 +1,8 @@
-"""The log entries that change a stream's durable state, and the outcomes of applying them, as closed unions.
+"""The log entries that change a stream's durable state, and the possible results of applying each entry.
 
-Each entry carries a timestamp chosen by the server that proposed it. The result of applying an entry therefore depends
-only on the stream's state and the entry, on any replica and at any time (docs/decisions/0002).
+Each log entry carries a timestamp chosen by the server that proposed it. Applying a log entry gives the same result on
+every replica and at any time, because the result depends only on the stream's state and the entry
+(docs/decisions/0002).
 """
 
 from __future__ import annotations
@@ -16,10 +17,10 @@ from refjs.types.units import Nanos, Seq, Subject
 
 @final
 class Publish:
-    """A message published to the stream. Whether the message is stored is decided when the entry is applied.
+    """A log entry for a published message. The stream accepts or rejects the message when the entry is applied.
 
-    ``location`` is the position of the entry in its log, in the same form as ``StoredMessage.location``. The location
-    is not part of the entry's encoding.
+    ``location`` is the position of the entry in its log, in the same form as ``StoredMessage.location``. The
+    ``location`` attribute is not serialized with the log entry.
     """
 
     __slots__ = ("body", "header_size", "location", "subject", "timestamp")
@@ -69,8 +70,8 @@ class Purge:
 class PurgeRange:
     """One step of an incremental purge: remove the messages in ``[start, end)`` that match ``subject``.
 
-    An empty ``subject`` matches every message. Consumers are not moved forward until the ``Purge`` entry that follows
-    the last step.
+    An empty ``subject`` matches every message. During an incremental purge, consumers skip past the purged messages
+    only when the final ``Purge`` entry is applied.
     """
 
     __slots__ = ("end", "start", "subject", "timestamp")
@@ -99,7 +100,8 @@ class Fire:
     """Fire the schedule at ``seq``, which stores the scheduled message (STR-SCH-005).
 
     ``following`` is the time at which the schedule fires next. ``target`` is the subject of the new message. If
-    ``target`` is empty, no subject transform applies and the schedule's own target is used.
+    ``target`` is empty, no subject transform applies and the message is stored on the subject in the schedule's
+    ``Nats-Schedule-Target`` header.
     """
 
     __slots__ = ("following", "seq", "target", "timestamp")
@@ -113,7 +115,10 @@ class Fire:
 
 @final
 class MessageLost:
-    """The disk has lost the message at ``seq``.  The message is removed even if the configuration denies deletes."""
+    """A log entry that removes the message at ``seq`` because the message cannot be read from disk.
+
+    An unreadable message is removed even if the stream's configuration denies deletes.
+    """
 
     __slots__ = ("seq", "timestamp")
 
@@ -124,7 +129,10 @@ class MessageLost:
 
 @final
 class TrimRange:
-    """One step towards a lower ``max_msgs``, ``max_bytes`` or ``max_age``: remove all messages in ``[start, end)``."""
+    """Remove all messages in ``[start, end)``, as one step of enforcing a lowered stream limit.
+
+    The leader proposes ``TrimRange`` entries when an update lowers ``max_msgs``, ``max_bytes`` or ``max_age``.
+    """
 
     __slots__ = ("end", "start", "timestamp")
 
@@ -136,7 +144,7 @@ class TrimRange:
 
 @final
 class TrimPerSubject:
-    """One step towards a ``max_msgs_per_subject`` of ``limit``.
+    """One step of incrementally enforcing a ``max_msgs_per_subject`` that was lowered to ``limit``.
 
     For each message in ``[start, end)``, remove the oldest message of its subject if the subject is over the limit.
     """
@@ -222,7 +230,7 @@ def _write_removal(writer: Writer, entry: Removal) -> None:
             writer.u64(_PURGE_RANGE)
             writer.blob(entry.subject)
             writer.u64(entry.end)
-            writer.u64(0)  # The stored format has an unused field here.
+            writer.u64(0)  # The on-disk format of a ``PurgeRange`` entry has an unused field at this position.
             writer.i64(entry.timestamp)
             writer.u64(entry.start)
         case DeleteMessage():
@@ -235,7 +243,8 @@ def _write_removal(writer: Writer, entry: Removal) -> None:
             writer.i64(entry.timestamp)
         case TrimRange():
             writer.u64(_TRIM_RANGE)
-            writer.u64(entry.end - 1)  # Both kinds of trim entry store the last sequence of their range.
+            # On disk, ``TrimRange`` and ``TrimPerSubject`` entries store an inclusive end sequence.
+            writer.u64(entry.end - 1)
             writer.i64(entry.timestamp)
             writer.u64(entry.start)
         case TrimPerSubject():
@@ -330,9 +339,10 @@ class Stored:
 
 @final
 class Skipped:
-    """The outcome of a publish that no consumer was interested in: it used up ``seq`` but was not stored (STR-SEQ-002).
+    """The result of a publish that consumed the sequence ``seq`` but was not stored (STR-SEQ-002).
 
-    ``empties`` is true if the message was a rollup of the whole stream, which leaves the stream empty (STR-ROL-005).
+    A stream with interest retention does not store a message that no consumer is interested in. ``empties`` is true if
+    the message was a rollup of the whole stream, which leaves the stream empty (STR-ROL-005).
     """
 
     __slots__ = ("empties", "seq")

@@ -1,7 +1,7 @@
 """Message expiry, by the stream's ``max_age`` and by per-message TTLs (STR-LIM-010, STR-TTL).
 
 Messages reach ``max_age`` in sequence order, so a single cursor is enough to find the next message that expires. The
-cursor skips messages that never expire (``Nats-TTL: never``).
+``max_age`` cursor skips messages that never expire (``Nats-TTL: never``).
 """
 
 from __future__ import annotations
@@ -47,7 +47,7 @@ class Expiry:
         self.honours_ttl = honours_ttl
         self._store = store
         self.aged: Seq = 0
-        """No message below this sequence can expire through ``max_age``."""
+        """The lowest sequence at which a message can still expire because of ``max_age``."""
         self._own: list[tuple[Nanos, Seq]] = []
         self._forever: dict[Seq, None] = {}
 
@@ -93,7 +93,7 @@ class Expiry:
     def next_too_old(self, now: Nanos, max_age: Nanos) -> StoredMessage | None:
         """Return a message that has expired at ``now``, or None.
 
-        The caller must remove that message before the next call.
+        The caller must remove the expired message from the store before it asks for the next expired message.
         """
         while self._own and self._own[0][0] <= now:
             _, seq = heappop(self._own)

@@ -1,8 +1,9 @@
 """Configuration rules for delete markers, counters, schedules, the persist mode, subject transforms and republishing.
 
-Most of these features were added in nats-server 2.11 or later. Each function expects a configuration whose simple
-defaults are filled in. If a feature requires another option, the function sets that option in place, or returns an
-error if the request is pedantic (STR-CFG-039).
+Delete markers, counters, schedules and the persist mode were added in nats-server 2.11 or later. Each function in this
+module expects a stream configuration whose default subjects, limits and replica count are already filled in. If a
+stream feature requires another option, the option is enabled automatically, except that a request in pedantic mode gets
+an error (STR-CFG-039).
 """
 
 from __future__ import annotations
@@ -87,7 +88,10 @@ def _fill_delete_marker(config: StreamConfig, profile: Profile, *, pedantic: boo
 
 
 def _fill_schedules(config: StreamConfig, *, pedantic: bool) -> ApiError | None:
-    """Enable rollups if schedules are allowed, because each subject holds only one schedule (STR-CFG-034)."""
+    """Enable rollups if the stream allows message schedules (STR-CFG-034).
+
+    Schedules need rollups because a new schedule replaces the previous schedule on the same subject.
+    """
     if not config.allow_msg_schedules:
         return None
     if config.discard is Discard.NEW:
@@ -125,7 +129,10 @@ def check_transform(transform: SubjectTransform) -> ApiError | None:
 
 
 def transform_fault(transform: SubjectTransform) -> str:
-    """Return the error text for a transform whose source is a valid pattern, or an empty string if it is valid."""
+    """Return why a subject transform is invalid, or an empty string if the transform is valid.
+
+    The caller must already have checked that the transform's source is a valid subject pattern.
+    """
     if not transform.dest:
         return ""
     parsed = parse_transform((transform.src or _EVERYTHING).encode(), transform.dest.encode())
@@ -133,7 +140,7 @@ def transform_fault(transform: SubjectTransform) -> str:
 
 
 def fill_republish(republish: Republish, subjects: list[str], *, pedantic: bool) -> ApiError | None:
-    """Set the default source if ``republish`` has none, and validate the republish configuration (STR-CFG-024)."""
+    """Validate a stream's republish settings, and default the source subject to ``>`` (STR-CFG-024)."""
     if not republish.src:
         if pedantic:
             return PEDANTIC.filled("republish source can not be empty")

@@ -1,6 +1,7 @@
 """Long runs of unused sequences in a stream, recorded so that a scan can skip them.
 
-A mirror keeps the sequences of its origin, so two neighbouring messages can be any distance apart.
+A mirror keeps the sequence numbers of its origin stream, so the gap between two consecutive messages can be arbitrarily
+large.
 """
 
 from __future__ import annotations
@@ -11,13 +12,13 @@ from typing import Final, final
 from refjs.types.units import Seq
 
 LONG_GAP: Final = 1024
-"""Only gaps of more than this many sequences are recorded."""
+"""The number of consecutive unused sequences above which a gap in a stream is recorded."""
 _PRUNE_MIN: Final = 64
 
 
 @final
 class SequenceGaps:
-    """Ranges ``[start, end)`` that hold no message, added in ascending order."""
+    """The sequence ranges of a stream that hold no message. Ranges must be added in ascending order."""
 
     def __init__(self) -> None:
         self._from: list[Seq] = []
@@ -28,7 +29,10 @@ class SequenceGaps:
         return len(self._from)
 
     def add(self, start: Seq, end: Seq, first_stored: Seq) -> None:
-        """Record the gap ``[start, end)``. Gaps before ``first_stored`` are pruned periodically."""
+        """Record that the sequences in ``[start, end)`` hold no message.
+
+        Gaps that lie before the stream's first message (``first_stored``) are discarded periodically.
+        """
         if len(self._from) >= self._prune_at:
             gone = bisect_right(self._to, first_stored)
             self._from, self._to = self._from[gone:], self._to[gone:]

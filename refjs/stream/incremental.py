@@ -1,15 +1,17 @@
 """Incremental work on a message store: scanning many messages in short steps.
 
 A server handles one event at a time, so a scan of a million messages would block every client. Long scans are split
-into steps, and other events run between the steps (docs/decisions/0030). The store can therefore change during a scan.
-The store reports each removal to the objects in ``stream.incremental_state``, so that the results stay exact.
+into steps, and other events run between the steps (docs/decisions/0030). Messages can be added or removed between the
+steps of a scan. The message store notifies each scan in progress of every removed message, so that the result of the
+scan stays exact (see ``stream.incremental_state``).
 
 - ``count_step`` counts the messages that match a consumer's filters.
 - ``MissingSeqs`` lists the deleted sequences for a STREAM.INFO response.
 - ``end_of_step`` chooses the range for one step of a large removal.
 
-Incremental work is not part of the stream's state, and no rule of JetStream depends on it. The steps are scheduled by
-``jetstream.streams.incremental`` on a leader and through ``replica.incremental`` on a follower.
+The progress of a scan is not part of the stream's replicated state, and no JetStream rule depends on it.
+``jetstream.streams.incremental`` schedules the steps of a scan on a leader, and ``replica.incremental`` handles the
+steps on a follower.
 """
 
 from __future__ import annotations
@@ -24,9 +26,13 @@ from refjs.stream.store import MessageStore
 from refjs.types.units import Seq, Subject
 
 _TALLIES_MAX: Final = 8
-"""The maximum number of tallies that a store keeps. A tally is never used if its consumer is never created."""
+"""The maximum number of incremental message counts that a store keeps.
+
+The limit is needed because a count that was prepared for a new consumer is never collected if the consumer is not
+created.
+"""
 _COUNTED_PAGES: Final = 8
-"""The number of index pages that one step of a tally covers."""
+"""The number of index pages that one step of an incremental message count reads."""
 _MISSING_MAX: Final = 1_000_000
 
 
@@ -47,7 +53,7 @@ def end_of_step(store: MessageStore, start: Seq, count: int) -> Seq:
 
 
 def count_step(store: MessageStore, tally: Tally) -> bool:
-    """Advance ``tally`` by a few index pages, and return whether more pages remain."""
+    """Count the matching messages in the next few index pages, and return whether more pages remain."""
     first, pages = store.next_from(tally.next), store.pages
     start = tally.end if first is None else min(first.seq, tally.end)
     end = min((start // ROWS + _COUNTED_PAGES) * ROWS, tally.end)
@@ -62,12 +68,15 @@ def count_step(store: MessageStore, tally: Tally) -> bool:
 
 
 def keep_tally(store: MessageStore, tally: Tally) -> None:
-    """Register ``tally`` with the store, which reports removals to it until ``take_tally`` returns the tally."""
+    """Register an incremental message count with the store, so that removed messages are subtracted from it.
+
+    The store keeps the count up to date until ``take_tally`` collects the count.
+    """
     store.tallies = [*store.tallies[1 - _TALLIES_MAX :], tally]
 
 
 def take_tally(store: MessageStore, patterns: list[Subject], seq: Seq) -> Tally | None:
-    """Remove and return the store's tally for ``patterns`` that starts at ``seq``, or None if there is none."""
+    """Remove and return the prepared count of the messages from ``seq`` that match ``patterns``, or None."""
     for tally in store.tallies:
         if tally.seq == seq and tally.patterns == patterns:
             store.tallies = [other for other in store.tallies if other is not tally]
@@ -80,9 +89,10 @@ def take_tally(store: MessageStore, patterns: list[Subject], seq: Seq) -> Tally 
 
 @final
 class MissingSeqs:
-    """The interior sequences that held no message when this object was created, in ascending order (STR-INF-003).
+    """The sequences of the deleted messages between a stream's first and last message (STR-INF-003).
 
-    An empty store has no missing sequences. The list is truncated after about a million sequences, because the gaps in
+    The deleted sequences are listed in ascending order, as they were when this object was created. An empty store has
+    no deleted sequences. The list of deleted sequences is truncated after about a million entries, because the gaps in
     a mirror can be arbitrarily large.
     """
 
@@ -92,9 +102,10 @@ class MissingSeqs:
         self._parts: Iterator[list[Seq]] = _find(store, removals, store.num_deleted)
 
     def parts(self) -> Iterator[list[Seq]]:
-        """Yield the missing sequences in lists that each cover about one index page.
+        """Yield the deleted sequences in lists that each cover about one index page.
 
-        A list may be empty. The caller must exhaust the iterator.
+        A list is empty if its index page has no deleted sequence. The caller must iterate to the end, so that the scan
+        is unregistered from the message store.
         """
         while (part := next(self._parts, None)) is not None:
             yield part
@@ -124,16 +135,18 @@ def _find(store: MessageStore, removals: Removals, left: int) -> Iterator[list[S
 
 
 def _next_stored(store: MessageStore, removals: Removals) -> list[Seq]:
-    """Return the sequences that the next index page held when the scan began.
+    """Return the sequences that the next index page held when the scan for deleted messages began.
 
-    The result for the last page also includes the end sequence of the scan.
+    For the last index page, the result also includes the sequence at which the scan ends, so that the caller detects
+    deleted messages at the end of the stream.
     """
     number, end = removals.next // ROWS, removals.end
     stored, removed = stored_in(store, number), removals.pages.pop(number, None)
     if removed is not None:
         stored = sorted(stored + removed)
     page_end = (number + 1) * ROWS
-    if not stored and page_end < end:  # An empty page may be the start of a long gap.
+    # An empty index page may be the start of a long run of unused sequences, so skip to the next message.
+    if not stored and page_end < end:
         following = store.next_from(page_end)
         page_end = min([*removals.pages, (end if following is None else following.seq) // ROWS]) * ROWS
     removals.next = min(page_end, end)

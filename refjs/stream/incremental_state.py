@@ -1,7 +1,7 @@
-"""The records that a message store keeps for incremental work in progress.
+"""The state that a message store keeps for each incremental scan or count in progress.
 
-The store updates these records when it removes messages. ``stream.incremental`` explains the design and performs the
-scans.
+The message store updates the state of every scan in progress when it removes a message. ``stream.incremental`` explains
+the design and performs the scans.
 """
 
 from __future__ import annotations
@@ -18,17 +18,21 @@ T = TypeVar("T")
 
 _FREED_AT_ONCE: Final = 4096
 _SUBJECT_COST: Final = 4
-"""Freeing one subject costs about as much as freeing this many messages."""
+"""The cost of freeing the memory of one subject, expressed as a number of freed messages."""
 
 
 @final
 class Tally:
-    """A count of the messages in ``[seq, end)`` that match ``patterns``.  So far, ``count`` covers ``[seq, next)``."""
+    """An incremental count of the messages in the sequence range ``[seq, end)`` that match ``patterns``.
+
+    ``count`` is the number of matching messages found so far, and ``next`` is the first sequence that has not been
+    examined.
+    """
 
     __slots__ = ("count", "end", "next", "numbers", "patterns", "seq", "subjects")
 
     def __init__(self, patterns: list[Subject], seq: Seq, end: Seq, subjects: dict[Subject, int]) -> None:
-        """Start the count at zero. ``subjects`` maps each matching stored subject to the number of its chain."""
+        """Start the count at zero. ``subjects`` maps each matching subject to its numeric ID in the message index."""
         self.patterns = patterns
         self.seq = seq
         self.next = seq
@@ -45,9 +49,11 @@ class Tally:
 
 @final
 class Removals:
-    """The messages in ``[next, end)`` that were removed after a ``MissingSeqs`` scan began, by page number.
+    """The messages that were removed while a scan for deleted sequences (``MissingSeqs``) was in progress.
 
-    The scan has already covered the sequences below ``next``. The store calls ``finish`` before it drops all messages.
+    Only removals in the sequence range ``[next, end)``, which the scan has not reached yet, are recorded. The removed
+    sequences are grouped by index page. Before the message store drops all of its messages, the store calls ``finish``
+    to complete the scan.
     """
 
     __slots__ = ("end", "finish", "next", "pages")
@@ -66,7 +72,11 @@ class Removals:
 
 @final
 class Discarded(Generic[T]):
-    """Purged messages that still occupy memory. Freeing a million messages at once would take a tenth of a second."""
+    """Purged messages whose memory has not been freed yet.
+
+    The memory of purged messages is freed in steps, because freeing a million messages at once would block the server
+    for a tenth of a second.
+    """
 
     def __init__(self) -> None:
         self._messages: list[dict[Seq, StoredMessage]] = []
@@ -81,7 +91,7 @@ class Discarded(Generic[T]):
         return not self._messages and not self._subjects
 
     def add(self, messages: dict[Seq, StoredMessage], subjects: SubjectTree[T]) -> None:
-        """Take ownership of both collections, to free them incrementally. A small collection is freed immediately."""
+        """Queue purged messages and subjects to be freed in steps. A small purge is freed immediately."""
         if len(messages) > _FREED_AT_ONCE:
             self._messages.append(messages)
         if len(subjects) * _SUBJECT_COST > _FREED_AT_ONCE:
@@ -90,7 +100,7 @@ class Discarded(Generic[T]):
     def free(self, count: int) -> None:
         """Free about ``count`` messages, or an equivalent number of subjects.
 
-        Freeing an emptied dict is a separate step.
+        After all messages in a dict have been freed, the next call frees the empty dict itself.
         """
         if self._messages and self._messages[-1]:
             messages = self._messages[-1]

@@ -1,9 +1,9 @@
 """The limits that a stream update enforces, and the order in which it enforces them (STR-UPD-007).
 
-The order of the limits affects the result. Applying ``max_msgs`` before ``max_msgs_per_subject`` can leave fewer
-messages than the reverse order. ``Stream`` follows ``ENFORCEMENT_ORDER`` when it applies a new configuration. A leader
-that first removes the excess messages incrementally (``jetstream.streams.incremental``) follows the same order, so both
-methods leave the same messages.
+The order in which stream limits are enforced affects which messages remain. Applying ``max_msgs`` before
+``max_msgs_per_subject`` can leave fewer messages than the reverse order. ``Stream`` follows ``ENFORCEMENT_ORDER`` when
+it applies a new configuration. A leader that removes excess messages in steps (``jetstream.streams.incremental``) also
+follows ``ENFORCEMENT_ORDER``, so the same messages remain as after a single-step update.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from refjs.types.config import Discard, StreamConfig
 
 @final
 class Limit(Enum):
-    """A kind of limit that removes messages."""
+    """A kind of stream limit that is enforced by removing messages."""
 
     SIZE = "max_msgs and max_bytes"
     PER_SUBJECT = "max_msgs_per_subject"
@@ -24,7 +24,7 @@ class Limit(Enum):
 
 
 ENFORCEMENT_ORDER: Final = (Limit.SIZE, Limit.PER_SUBJECT, Limit.AGE)
-"""The order in which nats-server enforces the limits."""
+"""The order in which nats-server enforces the limits of a stream after a configuration update."""
 
 
 def is_enforced(limit: Limit, old: StreamConfig, new: StreamConfig) -> bool:
@@ -32,7 +32,7 @@ def is_enforced(limit: Limit, old: StreamConfig, new: StreamConfig) -> bool:
     match limit:
         case Limit.SIZE:
             return new.discard is not Discard.NEW
-        case Limit.PER_SUBJECT:  # If the limit was not lowered, every subject is already within it.
+        case Limit.PER_SUBJECT:  # Unless ``max_msgs_per_subject`` was lowered, no subject can exceed the limit.
             return new.max_msgs_per_subject > 0 and not 0 < old.max_msgs_per_subject <= new.max_msgs_per_subject
         case Limit.AGE:
             return True

@@ -1,11 +1,11 @@
-"""The index of the messages on disk: fixed-size rows, grouped into pages that are also kept on disk when not in use.
+"""The index of the messages on disk, which has one fixed-size row per message and is itself paged to disk.
 
-A row describes one message. The row holds the location and size of the body, the timestamp, the subject (as the number
-of its chain), and the sequences of the previous and next messages on that subject.
+An index row holds the location and size of the message body, the timestamp, and the numeric ID of the subject. An index
+row also holds the sequences of the previous and next messages on the same subject.
 
-A page holds the rows of ``ROWS`` sequences in one byte array. A few pages stay in memory. All other pages are written
-to the body store and read back on demand. Each page is written twice, because losing the only copy would make about a
-thousand messages unreachable.
+An index page holds the rows of ``ROWS`` consecutive sequences in one byte array. Only a few index pages stay in memory.
+The index pages that are not in memory are stored in the same files as the message bodies, and are read back on demand.
+Each index page is written to disk twice, because losing the only copy would make about a thousand messages unreachable.
 """
 
 from __future__ import annotations
@@ -25,14 +25,16 @@ ROWS: Final = 1024
 _LOADED_MAX: Final = 64
 _FIELDS: Final = 7
 """The number of integers that describe one page in the saved index."""
-_ROW: Final = Struct("<IIIqQQQ")  # chain (0 if no message), header size, size, timestamp, location, older, newer
+# The fields of an index row are the subject ID (0 if there is no message), the header size, the body size, the
+# timestamp, the body location, and the previous and next sequence on the same subject.
+_ROW: Final = Struct("<IIIqQQQ")
 _CHAIN: Final = Struct("<I")
 _LINK: Final = Struct("<Q")
 _ROW_SIZE: Final = _ROW.size
 _ROW_NUMBERS: Final = _ROW_SIZE // _CHAIN.size
 _LOCATION_AT: Final = 20
 _LOCATION_END: Final = 6
-"""The index of the 32-bit word in a row that holds the upper half of the body's location."""
+"""The position, counted in 32-bit words, of the upper half of the body's disk location within an index row."""
 _OLDER_AT: Final = 28
 _NEWER_AT: Final = 36
 
@@ -60,16 +62,19 @@ class _Page:
         self.count = 0
         self.location = 0
         self.twin = 0
-        """The location of the page's second copy in the body store."""
+        """The disk location of the redundant second copy of this index page."""
         self.size = 0
         self.lowest = 0
-        """The lowest segment number that can hold a message body of this page."""
+        """The lowest number of any segment file that may hold the body of a message in this index page."""
         self.highest = 0
 
 
 @final
 class MessageIndex:
-    """The index rows, by sequence. Every method that reads a page may raise ``LostBodyError``."""
+    """The index of a stream's on-disk messages, by sequence.
+
+    Any method that reads an index page from disk may raise ``LostBodyError``.
+    """
 
     def __init__(self, body_store: BodyStore) -> None:
         self._body_store = body_store
@@ -77,7 +82,7 @@ class MessageIndex:
         self._loaded: dict[int, _Page] = {}
         self.count = 0
         self.end: Seq = 0
-        """Every row in the index has a sequence below this value."""
+        """An exclusive upper bound on the sequences of the messages in the index."""
         self.has_moved = False
         """Whether compaction has moved any message body from its original location."""
 
@@ -101,9 +106,9 @@ class MessageIndex:
         return IndexRow(_ROW.unpack_from(rows, at))
 
     def add_all(self, messages: list[StoredMessage], chains: list[int]) -> None:
-        """Add rows for ``messages``, whose sequences must be higher than all existing rows.
+        """Add index rows for ``messages``, whose sequences must be higher than all indexed sequences.
 
-        ``chains`` holds the chain number of each message.
+        ``chains`` holds the numeric subject ID of each message.
         """
         page, rows, above, last = _Page(), bytearray(), 0, -1
         for message, chain in zip(messages, chains, strict=True):
@@ -150,7 +155,7 @@ class MessageIndex:
         self._release(page)
 
     def clear(self) -> None:
-        """Remove all rows. The caller must release the space in the body store."""
+        """Remove all index rows. The caller must free the disk space of the messages and index pages."""
         self._pages, self._loaded, self.count = {}, {}, 0
 
     def link(self, seq: Seq, *, older: Seq | None = None, newer: Seq | None = None) -> None:
@@ -185,14 +190,14 @@ class MessageIndex:
         return next((other for other in self._pages if other > number), number + 1 + self.end // ROWS)
 
     def count_between(self, start: Seq, end: Seq, chains: set[int]) -> int:
-        """Return the number of rows in ``[start, end)`` that belong to ``chains``."""
+        """Return the number of indexed messages in ``[start, end)`` whose subject ID is in ``chains``."""
         count = 0
         for first, numbers in self.chains_from(start, end):
             count += sum(map(chains.__contains__, numbers[: end - first]))
         return count
 
     def count_all_from(self, seq: Seq) -> int:
-        """Return the number of rows at or after ``seq``. Only the page that contains ``seq`` is read."""
+        """Return the number of indexed messages at or after ``seq``, reading at most one index page from disk."""
         first = seq // ROWS
         count = sum([page.count for number, page in self._pages.items() if number > first])
         page = self._pages.get(first)
@@ -201,10 +206,11 @@ class MessageIndex:
         )
 
     def chains_from(self, seq: Seq, end: Seq = 0) -> Iterator[tuple[Seq, list[int]]]:
-        """Yield the chain numbers of the sequences at or after ``seq``, one page at a time.
+        """Yield the numeric subject IDs of the messages at or after ``seq``, one index page at a time.
 
-        Each item holds a first sequence and the chain numbers from that sequence to the end of the page. A chain number
-        of 0 means that the sequence has no row. Pages that start at or after ``end`` are omitted, unless ``end`` is 0.
+        Each yielded pair holds a starting sequence and a list with one subject ID per sequence, up to the end of the
+        index page. A subject ID of 0 means that no message is stored at that sequence. Index pages that start at or
+        after the sequence ``end`` are omitted, unless ``end`` is 0.
         """
         end = end or self.end
         for number in [each for each in self._pages if (each + 1) * ROWS > seq and each * ROWS < end]:
@@ -212,7 +218,10 @@ class MessageIndex:
             yield first, _chains_in(self._rows(number, self._pages[number]), first % ROWS)
 
     def stored_in(self, number: int) -> list[Seq]:
-        """Return the sequences that have a row in page ``number``. A full page does not have to be read."""
+        """Return the sequences of the messages in the index page ``number``.
+
+        If an index page has no deleted messages, its sequences are computed without reading the page from disk.
+        """
         page, start = self._pages.get(number), number * ROWS
         if page is None:
             return []
@@ -221,7 +230,7 @@ class MessageIndex:
         return [seq for seq, chain in enumerate(_chains_in(self._rows(number, page), 0), start) if chain]
 
     def chains_between(self, start: Seq, end: Seq) -> Iterator[tuple[Seq, int]]:
-        """Yield each sequence in ``[start, end)`` that has a row, with its chain number."""
+        """Yield the sequence and the numeric subject ID of each indexed message in ``[start, end)``."""
         for first, numbers in self.chains_from(start, end):
             for seq, chain in enumerate(numbers[: end - first], first):
                 if chain:
@@ -236,24 +245,27 @@ class MessageIndex:
         return [each for each in bodies + pages if each[0]]
 
     def around(self, segment: int, start: Seq = 0) -> list[int]:
-        """Return the numbers of the pages that may have bodies in ``segment``, from the page of ``start`` onwards."""
+        """Return the numbers of the index pages that may refer to message bodies in the file ``segment``.
+
+        Index pages that end before the sequence ``start`` are omitted.
+        """
         first = start // ROWS
         return [
             number for number, page in self._pages.items() if page.lowest <= segment <= page.highest and number >= first
         ]
 
     def inside(self, segment: int, number: int) -> list[Seq]:
-        """Return the sequences in page ``number`` whose bodies are in ``segment``."""
+        """Return the sequences of the messages in index page ``number`` whose bodies are in the file ``segment``."""
         rows = self._rows(number, self._pages[number])
         locations, shift = _location_ends_in(rows), SEGMENT_SHIFT - 32
-        # Most pages have no body in the segment.
+        # Return early, because most index pages refer to no message body in this segment file.
         if not any(each >> shift == segment for each in dict.fromkeys(locations)):
             return []
         chains = _chains_in(rows, 0)
         return [number * ROWS + at for at, each in enumerate(locations) if each >> shift == segment and chains[at]]
 
     def all(self) -> Iterator[tuple[Seq, IndexRow]]:
-        """Yield all rows with their sequences. ``link`` may be called during the iteration."""
+        """Yield all index rows with their sequences. The caller may update rows with ``link`` while iterating."""
         for number, page in list(self._pages.items()):
             yield from self._rows_of(number, page)
 
@@ -269,7 +281,7 @@ class MessageIndex:
         page.highest = max(page.highest, location >> SEGMENT_SHIFT)
 
     def drop_lost(self) -> list[Seq]:
-        """Drop the pages of which both copies are lost, and return the first sequence of each dropped page."""
+        """Drop each index page whose two disk copies are both unreadable, and return their first sequences."""
         lost: list[int] = []
         for number, page in self._pages.items():
             try:
@@ -281,9 +293,10 @@ class MessageIndex:
         return [number * ROWS for number in lost]
 
     def forget_segment(self, segment: int, most: int) -> bool:
-        """Load the index pages that are stored in ``segment``, and mark them to be written again elsewhere.
+        """Load the index pages that are stored in the file ``segment``, and mark them to be written elsewhere.
 
-        One call handles at most ``most`` pages. Return whether all pages in the segment have been handled.
+        Each call loads at most ``most`` index pages. Return whether every index page in the segment file has been
+        marked for rewriting.
         """
         for number, page in self._pages.items():
             if segment in (page.location >> SEGMENT_SHIFT, page.twin >> SEGMENT_SHIFT) and not page.is_changed:
@@ -321,7 +334,11 @@ class MessageIndex:
         page.rows = bytearray()
 
     def _put(self, pages: list[_Page]) -> None:
-        """Write all first copies and then all second copies, so that one damaged disk range is unlikely to hit both."""
+        """Write two copies of each index page to disk.
+
+        The first copies of all pages are written before the second copies, so that one damaged disk region is unlikely
+        to destroy both copies of a page.
+        """
         for page in pages:
             self._release(page)
             page.size, page.location = len(page.rows), self._body_store.put(bytes(page.rows))
@@ -332,7 +349,8 @@ class MessageIndex:
         try:
             return self._body_store.read(page.location)
         except LostBodyError:
-            page.is_changed = True  # Rewrite the page later, so that it has two copies again.
+            # The first copy of the index page is unreadable, so rewrite the page later to restore two copies.
+            page.is_changed = True
             return self._body_store.read(page.twin)
 
     def _release(self, page: _Page) -> None:
@@ -341,7 +359,10 @@ class MessageIndex:
             self._body_store.release(page.twin, page.size)
 
     def save(self, most: int) -> bool:
-        """If more than ``most`` pages have changed, write ``most`` of them. Return whether any pages were written."""
+        """Write ``most`` modified index pages to disk if more than ``most`` pages are modified.
+
+        Return whether any index pages were written.
+        """
         changed = [page for page in self._loaded.values() if page.is_changed]
         if len(changed) <= most:
             return False
@@ -349,7 +370,7 @@ class MessageIndex:
         return True
 
     def write(self, writer: Writer) -> None:
-        """Write the changed pages to the body store, and append the location of every page to ``writer``."""
+        """Write the modified index pages to disk, and append the location of every index page to ``writer``."""
         self._put([page for page in self._loaded.values() if page.is_changed])
         writer.u64(self.end)
         pages = list(self._pages.values())
@@ -363,7 +384,7 @@ class MessageIndex:
         writer.column([page.highest for page in pages])
 
     def read(self, reader: Reader, *, has_columns: bool) -> None:
-        """Load the page locations that ``write`` encoded. The pages themselves are read on demand."""
+        """Load the disk locations of the index pages that ``write`` encoded. Each index page is read on demand."""
         self.end = reader.u64()
         count = reader.count()
         columns = [reader.column(count) for _ in range(_FIELDS)] if has_columns else []
@@ -376,9 +397,9 @@ class MessageIndex:
 
 
 def _chains_in(rows: bytearray, first: int) -> list[int]:
-    """Return the chain numbers of the rows from ``first`` onwards, with 0 for each row that has no message.
+    """Return the subject IDs in the index rows from ``first`` onwards, with 0 for each row without a message.
 
-    Slicing an array is much faster than unpacking the rows one by one.
+    Slicing an array of integers is much faster than unpacking the index rows one by one.
     """
     numbers = array("I", rows)[first * _ROW_NUMBERS :: _ROW_NUMBERS]
     if byteorder == "big":

@@ -1,7 +1,7 @@
 """Configuration rules for mirrors and sources (STR-MIR-002, STR-MIR-013, STR-SRC-002).
 
-If the origin is another stream in the same account, the two configurations must be compatible. The ``others`` argument
-holds the known configurations of the account's streams.
+If a stream copies from another stream in the same account, the configurations of the two streams must be compatible.
+The ``others`` argument holds the known configurations of the account's streams.
 """
 
 from __future__ import annotations
@@ -25,7 +25,10 @@ _CYCLE: Final = table.STREAM_INVALID_CONFIG.filled("detected cycle")
 
 
 def check_mirror(config: StreamConfig, others: Others, *, pedantic: bool) -> ApiError | None:
-    """Return an error if the mirror configuration is invalid, or None. ``mirror_direct`` is set to match the origin."""
+    """Return an error if a stream's mirror configuration is invalid, or None.
+
+    The mirror's ``mirror_direct`` option is set to the value of the origin stream's ``allow_direct`` option.
+    """
     mirror = config.mirror
     if mirror is None:
         return None
@@ -112,7 +115,10 @@ def _check_source(source: StreamSource) -> ApiError | None:
 
 
 def _check_repeated(key: str, source: StreamSource, seen: set[str], consumers: set[str]) -> ApiError | None:
-    """Return an error if an earlier source differs only in its start position, or uses the same consumer."""
+    """Return an error if a source duplicates an earlier source of the stream or uses the same durable consumer.
+
+    Two sources count as duplicates even if their start positions differ.
+    """
     if key in seen:
         return table.SOURCE_DUPLICATE_DETECTED
     seen.add(key)
@@ -137,7 +143,8 @@ def _check_size(config: StreamConfig, source: StreamSource, others: Others) -> A
 def check_filters(config: StreamConfig) -> ApiError | None:
     """Return an error if the filter of a mirror or source is not a valid subject, or None.
 
-    nats-server detects an invalid filter while it creates the stream, after all other checks.
+    nats-server checks the filter of a mirror or source last, after the rest of the stream configuration has been
+    validated.
     """
     mirror = config.mirror
     if mirror is not None and not _is_filter(mirror.filter_subject):
@@ -164,8 +171,8 @@ def _is_literal_subject(subject: str) -> bool:
 def _is_consumer(source: StreamSource, consumer: SourceConsumer) -> bool:
     """Return whether the durable consumer of a mirror or source is configured correctly.
 
-    The consumer needs a valid name and deliver subject. The source must not have a filter or a start position, because
-    the consumer determines both.
+    The durable consumer of a mirror or source needs a valid name and deliver subject. A source that uses a durable
+    consumer must not have its own filter or start position, because the consumer determines both.
     """
     if _is_no_name(consumer.name) or not _is_literal_subject(consumer.deliver_subject):
         return False
@@ -199,9 +206,10 @@ def _check_api(external: ExternalStream) -> ApiError | None:
 def check_cycle(config: StreamConfig, others: Others) -> ApiError | None:
     """Return an error if the stream's mirror or sources form a cycle within the account (STR-SRC-009).
 
-    The origins are visited breadth first, in the order in which they are configured. A reference to a stream that was
-    already visited counts as a cycle, even if the reference is only a second path to the same stream. A source with a
-    filter does not count as a cycle if the filter overlaps no subject of the stream that has the source.
+    The cycle check visits the origin streams breadth first, in the order in which they are configured. A reference to a
+    stream that was already visited counts as a cycle, even if the reference is only a second path to the same stream. A
+    filtered source does not count as a cycle if its filter overlaps none of the subjects of the stream that copies from
+    it.
     """
     waiting, seen, followed = deque([config]), set[str](), set[str]()
     while waiting:

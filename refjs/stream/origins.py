@@ -62,7 +62,7 @@ def as_sourced(
 ) -> tuple[int, bytes]:
     """Return the header size and body of a sourced message, with ``Nats-Stream-Source`` added (STR-SRC-003).
 
-    An empty ``subject`` or ``identity`` is omitted from the header.
+    If ``subject`` or ``identity`` is empty, the ``Nats-Stream-Source`` header omits that field.
     """
     name, _, taken = key.encode().partition(b" ")
     value = b" ".join([name, b"%d" % seq, taken, *([subject] if subject else []), *([identity] if identity else [])])
@@ -73,7 +73,11 @@ def as_sourced(
 
 
 def read_origin(block: bytes) -> tuple[str, Seq, bytes] | None:
-    """Return the source key, origin sequence and origin identity from ``Nats-Stream-Source``, or None."""
+    """Parse the ``Nats-Stream-Source`` header, or return None if the header is missing or invalid.
+
+    The result holds the key of the source, the message's sequence in the origin stream, and the unique ID of the origin
+    stream.
+    """
     parts = (headers.get(block, SOURCE_HEADER) or b"").decode(errors="replace").split(" ")
     seq = read_u64(parts[1].encode()) if len(parts) >= _PARTS_MIN else None
     if seq is None:

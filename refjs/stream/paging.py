@@ -1,7 +1,8 @@
 """Paging: moving a store's older messages from memory to disk, and saving and loading the index that finds them.
 
-Spilling a message puts its body in the body store and adds a row to ``MessageStore.pages``. Spilling does not change
-the stream's state (docs/decisions/0020). A store without a body store keeps all of its messages in memory.
+When a message is spilled to disk, its body is written to the ``BodyStore`` and a row is added to the index
+``MessageStore.pages``. Spilling messages to disk does not change the logical state of the stream (docs/decisions/0020).
+A ``MessageStore`` without a ``BodyStore`` keeps all of its messages in memory.
 """
 
 from __future__ import annotations
@@ -19,20 +20,23 @@ from refjs.types.message import StoredMessage
 from refjs.types.units import Seq, Subject
 
 _KEPT: Final = 3072
-"""The number of messages that stay cached after ``make_room``. A large value keeps each spill to disk short."""
+"""The number of messages that stay in memory after ``make_room`` spills older messages to disk.
+
+Keeping most of the cache in memory means that each spill writes few messages and finishes quickly.
+"""
 _SPILLED_PER_STEP: Final = 1024
-"""The number of messages that one call of ``save_index`` spills."""
+"""The maximum number of messages that one call of ``save_index`` moves from memory to disk."""
 
 
 def make_room(store: MessageStore) -> None:
-    """Spill older messages to disk if the cache is over one of its thresholds."""
+    """Spill older messages to disk if the in-memory cache holds too many messages or too many bytes."""
     store.must_spill = False
     if len(store.cached) > CACHED_MAX or store.cached_bytes > CACHED_BYTES_MAX:
         spill_to_disk(store, 0 if store.cached_bytes > CACHED_BYTES_MAX else _KEPT)
 
 
 def spill_to_disk(store: MessageStore, keep: int = 0) -> None:
-    """Move all cached messages except the newest ``keep`` to the body store."""
+    """Move all cached messages except the newest ``keep`` messages from memory to disk."""
     pages, body_store, cached = store.pages, store.body_store, store.cached
     store.cached_bytes = 0
     if pages is None or body_store is None or len(cached) <= keep:
@@ -51,7 +55,10 @@ def spill_to_disk(store: MessageStore, keep: int = 0) -> None:
 
 
 def _store_bodies(body_store: BodyStore, messages: list[StoredMessage]) -> None:
-    """Ensure that each body is in the body store. A body that was already written as part of a log entry is reused."""
+    """Ensure that the body of each message is on disk.
+
+    If a message body was already written as part of a log entry, the body is not written a second time.
+    """
     unwritten: list[StoredMessage] = []
     for message in messages:
         if message.size == 0:
@@ -68,9 +75,10 @@ def _store_bodies(body_store: BodyStore, messages: list[StoredMessage]) -> None:
 
 
 def save_index(store: MessageStore, most: int) -> bool:
-    """Do some of the disk writes of ``write_index`` in advance, and return whether another call is worthwhile.
+    """Write some messages or index pages to disk in advance, so that ``write_index`` has less to write.
 
-    One call either spills some messages to disk or writes at most ``most`` changed index pages.
+    Each call either spills some messages to disk or writes at most ``most`` modified index pages. Return whether any
+    data was written, in which case the caller should call ``save_index`` again.
     """
     if store.pages is not None and len(store.cached) > _SPILLED_PER_STEP:
         spill_to_disk(store, len(store.cached) - _SPILLED_PER_STEP)
@@ -91,7 +99,8 @@ def write_index(store: MessageStore, writer: Writer) -> None:
     writer.i64(store.last_ts or 0)
     writer.u64(store.bytes)
     pages.write(writer)
-    chains = [chain for chain in store.chains if chain is not None]  # Columns are faster for a million subjects.
+    # Encode the subject data field by field, which is faster than subject by subject if there are a million subjects.
+    chains = [chain for chain in store.chains if chain is not None]
     writer.u64(len(chains))
     writer.column([len(chain.subject) for chain in chains])
     writer.blob(b"".join([chain.subject for chain in chains]))
@@ -102,7 +111,10 @@ def write_index(store: MessageStore, writer: Writer) -> None:
 
 
 def read_index(store: MessageStore, reader: Reader, *, has_columns: bool) -> None:
-    """Fill an empty store from the output of ``write_index``.  ``has_columns`` is false for version 1 of the index."""
+    """Load a saved message index, as encoded by ``write_index``, into an empty message store.
+
+    ``has_columns`` is false if the index was saved in version 1 of the file format.
+    """
     pages = store.pages
     assert pages is not None, "only a store with a body store has an index"
     store.first_seq, store.last_seq = reader.u64(), reader.u64()
@@ -126,7 +138,7 @@ def read_index(store: MessageStore, reader: Reader, *, has_columns: bool) -> Non
 
 
 def _rebuild_chains(store: MessageStore, pages: MessageIndex) -> None:
-    """Recompute the subject links, counts and byte total from the rows that remain after index pages were lost."""
+    """Recompute the per-subject message lists, the counts and the byte total after index pages were lost."""
     chains, ahead, store.bytes = store.chains, dict[SubjectChain, Seq](), 0
     for chain in chains:
         if chain is not None:
@@ -152,7 +164,7 @@ def _rebuild_chains(store: MessageStore, pages: MessageIndex) -> None:
 
 
 _Chain: TypeAlias = tuple[Subject, int, int, Seq, Seq]
-"""A subject in the index: the subject, its number, its message count, and its oldest and newest sequence."""
+"""The saved index data of one subject: its name, numeric ID, message count, and oldest and newest sequence."""
 
 
 def _read_chains(reader: Reader) -> Iterator[_Chain]:

@@ -1,8 +1,8 @@
 """Message schedules, which publish a message once, at an interval, or according to a cron pattern (STR-SCH).
 
 A schedule is a stored message with a ``Nats-Schedule`` header, and each subject holds at most one schedule. When a
-schedule is due, the leader proposes a ``Fire`` entry that includes the next firing time. Only the leader therefore
-needs the time zone database.
+schedule is due, the leader proposes a ``Fire`` entry that includes the next firing time. Followers do not need a time
+zone database, because only the leader computes firing times.
 """
 
 from __future__ import annotations
@@ -58,7 +58,10 @@ class Pattern:
         return _whole(stored) + self.every if self.cron is None else self.cron.next_after(stored, offset)
 
     def next_after(self, fired: Nanos, offset: Offset) -> Nanos | None:
-        """Return the next firing time after ``fired``, or None if there is none. Missed firings are skipped."""
+        """Return the next time at which the schedule fires after ``fired``, or None if it never fires again.
+
+        A schedule that missed several firing times does not fire once for each missed time.
+        """
         if self.at is not None:
             return None
         return _whole(fired) + self.every if self.cron is None else self.cron.next_after(_whole(fired), offset)
@@ -106,10 +109,11 @@ def zone_of(block: bytes) -> str:
 def check(config: StreamConfig, store: MessageStore, entry: Publish) -> ApiError | None:
     """Return an error if the schedule headers of ``entry`` are invalid, checked in nats-server's order (STR-SCH-002).
 
-    The leader checks that the time zone exists before it proposes the entry.
+    The leader checks that a schedule's time zone exists before it proposes the message to the log.
     """
     block = entry.body[: entry.header_size]
-    # The time zone header is empty if the zone is unknown or was left blank.
+    # An empty time zone header means that the client left the header blank or that the leader did not recognize the
+    # time zone.
     if get(block, _PATTERN) or get(block, ZONE) == b"":
         if not config.allow_msg_schedules:
             return table.MESSAGE_SCHEDULES_DISABLED
@@ -149,7 +153,10 @@ def _check_schedule(config: StreamConfig, entry: Publish, block: bytes) -> ApiEr
 
 
 def _check_subjects(config: StreamConfig, schedule: Subject, target: Subject, source: Subject) -> ApiError | None:
-    """Return an error unless the schedule, its target and its optional source are distinct subjects of the stream."""
+    """Check that a schedule's own subject, target subject and optional source subject all differ.
+
+    The target subject and the source subject of a schedule must also belong to the stream.
+    """
     if target == schedule or not is_valid_literal(target):
         return table.MESSAGE_SCHEDULES_TARGET_INVALID
     if source and (source in (schedule, target) or not is_valid_literal(source)):
@@ -171,7 +178,10 @@ def _names_another(subject: Subject, block: bytes) -> bool:
 
 
 def _is_schedule(store: MessageStore, scheduler: Subject) -> bool:
-    """Return whether the last message on a subject is a schedule. A missing or unreadable message also counts."""
+    """Return whether the last message on a subject is a schedule.
+
+    Also return True if the subject has no messages or if its last message cannot be read from disk.
+    """
     chain = store.subjects.get(scheduler)
     return chain is None or chain.newest.find_loss() is not None or bool(get(chain.newest.headers(), _PATTERN))
 
@@ -181,7 +191,9 @@ def rolled_up(entry: Publish, conditions: Conditions) -> Publish:
     block = entry.body[: entry.header_size]
     if not get(block, _PATTERN):
         return entry
-    if not has(block, _ROLLS_UP):  # An existing empty rollup header comes first and overrides the added header.
+    # If the message already has an empty ``Nats-Rollup`` header, no rollup happens, because the first value of a
+    # repeated header is used.
+    if not has(block, _ROLLS_UP):
         conditions.rollup = b"sub"
     block = with_headers(block, [(_ROLLS_UP, b"sub")])
     return Publish(entry.subject, len(block), block + entry.body[entry.header_size :], entry.timestamp)
@@ -214,7 +226,7 @@ def _origin_of(store: MessageStore, schedule: StoredMessage) -> StoredMessage:
 
 
 def find_loss(store: MessageStore, schedule: StoredMessage) -> LostMessage | None:
-    """Return the error if the disk has lost a schedule or the message that the schedule would publish, or None."""
+    """Return an error if a schedule, or the message that it would publish, cannot be read from disk."""
     return schedule.find_loss() or _origin_of(store, schedule).find_loss()
 
 
@@ -238,12 +250,15 @@ def _is_left_out(name: bytes) -> bool:
 
 @final
 class Schedules:
-    """The last firing time of each schedule in a stream, by sequence. The time is 0 until the schedule first fires."""
+    """The time at which each schedule in a stream last fired, by the sequence of the schedule message.
+
+    A schedule that has never fired has a last firing time of 0.
+    """
 
     def __init__(self) -> None:
         self.fired: dict[Seq, Nanos] = {}
         self._by_subject: dict[Subject, Seq] | None = None
-        """The sequence of each subject's schedule. This map is built on first use."""
+        """The sequence of the schedule message on each subject, or None until the mapping is first needed."""
 
     def add(self, message: StoredMessage, store: MessageStore) -> None:
         """Record a new message, which can create, replace or cancel the schedule on its subject (STR-SCH-009)."""

@@ -15,11 +15,14 @@ from refjs.types.units import Nanos, Seq, Subject
 _NEAR: Final = 32
 """The number of messages that a search checks one by one before it switches to a bulk scan."""
 _MANY: Final = 1 << 15
-"""The largest number of messages that is counted in one step rather than incrementally."""
+"""The largest number of messages that the server counts at once instead of in several steps."""
 
 
 def next_matching(store: MessageStore, patterns: list[Subject], seq: Seq) -> StoredMessage | None:
-    """Return the first message at or after ``seq`` that matches one of ``patterns``. An empty list matches all."""
+    """Return the first message at or after ``seq`` that matches one of ``patterns``.
+
+    An empty list of patterns matches every subject.
+    """
     if not patterns:
         return store.next_from(seq)
     if len(patterns) == 1 and not has_wildcards(patterns[0]):
@@ -31,7 +34,9 @@ def next_matching(store: MessageStore, patterns: list[Subject], seq: Seq) -> Sto
 
     if seq > store.first_seq:
         return _next_wanted(store, is_wanted, seq)
-    first = store.first()  # The first message usually matches, which avoids a search of up to a million subjects.
+    # Try the stream's first message before searching up to a million subjects, because the first message usually
+    # matches.
+    first = store.first()
     if first is None or is_wanted(first.subject):
         return first
     oldest = min([chain.oldest_seq for chain in _chains(store, patterns)], default=0)
@@ -39,7 +44,10 @@ def next_matching(store: MessageStore, patterns: list[Subject], seq: Seq) -> Sto
 
 
 def _next_wanted(store: MessageStore, is_wanted: Callable[[Subject], bool], seq: Seq) -> StoredMessage | None:
-    """Return the first message at or after ``seq`` whose subject satisfies ``is_wanted``. A match is usually nearby."""
+    """Return the first message at or after ``seq`` whose subject satisfies ``is_wanted``.
+
+    The next few messages are checked one by one before a bulk scan, because a matching message is usually nearby.
+    """
     message = store.next_from(seq)
     for _ in range(_NEAR):
         if message is None or is_wanted(message.subject):
@@ -61,7 +69,8 @@ def _next_of_subject(store: MessageStore, subject: Subject, seq: Seq) -> StoredM
     if chain.oldest_seq >= seq:
         return chain.oldest
     before = store.get(seq - 1)
-    if before is not None and before.subject == subject:  # This is the usual case for a consumer that reads in order.
+    # A consumer that reads in order usually asks for the message that follows one on the same subject.
+    if before is not None and before.subject == subject:
         return store.newer_than(before)
     return _next_wanted(store, lambda each: each == subject, seq)
 
@@ -96,7 +105,7 @@ def last_per_subject(store: MessageStore, patterns: list[Subject]) -> list[Seq]:
 
 
 def _chains(store: MessageStore, patterns: list[Subject]) -> list[SubjectChain]:
-    """Return the chains of the subjects that match one of ``patterns``, without duplicates.
+    """Return the per-subject message list of each subject that matches one of ``patterns``, without duplicates.
 
     A subject with an empty token matches no pattern.
     """
@@ -122,9 +131,10 @@ def seq_at(store: MessageStore, ts: Nanos) -> Seq:
 
 
 def count_from(store: MessageStore, patterns: list[Subject], seq: Seq, *, use_tally: bool = True) -> int:
-    """Return the number of messages at or after ``seq`` that match one of ``patterns``. An empty list matches all.
+    """Return the number of messages at or after ``seq`` that match one of ``patterns``.
 
-    If ``begin_tally`` has prepared this count, the call consumes that tally, unless ``use_tally`` is false.
+    An empty list of patterns matches every subject. If ``begin_tally`` has started counting the same messages in
+    advance, the partial count is reused and then discarded, unless ``use_tally`` is false.
     """
     if not patterns or any(store.subjects.is_covered_by(pattern) for pattern in patterns):
         return store.count_from(seq)
@@ -144,12 +154,18 @@ def is_much_to_count(store: MessageStore, patterns: list[Subject], seq: Seq) -> 
 
 
 def new_tally(store: MessageStore, patterns: list[Subject], seq: Seq) -> Tally:
-    """Return a new tally.  The caller must account for removals, because the store does not report them to it."""
+    """Start an incremental count of the messages at or after ``seq`` that match ``patterns``.
+
+    The count is not registered with the message store, so the caller must subtract any messages that are removed.
+    """
     return Tally(patterns, seq, store.last_seq + 1, {each.subject: each.number for each in _chains(store, patterns)})
 
 
 def begin_tally(store: MessageStore, patterns: list[Subject], seq: Seq) -> Tally:
-    """Return a new tally that the store keeps up to date. A later ``count_from`` resumes from the tally's position."""
+    """Start an incremental message count that the store adjusts whenever a message is removed.
+
+    A later call of ``count_from`` reuses the partial count and examines only the remaining messages.
+    """
     tally = new_tally(store, patterns, seq)
     keep_tally(store, tally)
     return tally

@@ -10,9 +10,10 @@ LAST_START: Final[Seq] = 1 << 63
 """The highest sequence to which a configuration or a purge may advance a stream."""
 
 LAST_COPIED: Final[Seq] = LAST_START + (1 << 62)
-"""The highest sequence accepted from an origin or a backup.
+"""The highest sequence that a stream accepts from an origin stream or from a backup.
 
-The limit allows for streams that began at ``LAST_START``.
+``LAST_COPIED`` is higher than ``LAST_START``, so that a stream that began at the highest allowed sequence can still be
+mirrored or restored.
 """
 
 START_TOO_FAR: Final = f"a first sequence above {LAST_START} is not supported by refjs"

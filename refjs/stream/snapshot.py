@@ -1,4 +1,4 @@
-"""The canonical encoding of a stream's state, used for digests, for forks, and to bring a replica up to date."""
+"""The canonical encoding of a stream's state, used for state hashes, for copies, and for replica catch-up."""
 
 from __future__ import annotations
 
@@ -24,7 +24,10 @@ def write_stream(writer: Writer, stream: Stream) -> None:
 
 
 def write_outline(writer: Writer, stream: Stream) -> None:
-    """Append the same data as ``write_stream``, with only the size of each body, so that no body is read from disk."""
+    """Encode a stream like ``write_stream``, but with the size of each message body instead of its content.
+
+    Encoding only the sizes avoids reading any message body from disk.
+    """
     _write_frame(writer, stream)
     numbers, subjects = list[int](), list[Subject]()
     for message in stream.store.messages():
@@ -70,8 +73,8 @@ def read_stream(reader: Reader, profile: Profile, body_store: BodyStore | None =
 def read_remains(reader: Reader, profile: Profile) -> tuple[Stream, Seq]:
     """Decode as much as possible of a truncated ``write_stream`` encoding.
 
-    Return the stream and the first lost sequence. Raise ``CorruptData`` if the data ends before the list of messages
-    begins.
+    Return the partially decoded stream and the sequence of the first message that was lost. Raise ``CorruptData`` if
+    the data ends before the list of messages begins.
     """
     head = _read_head(reader, profile, None)
     first_seq, last_seq, _, _, count = reader.u64(), reader.u64(), reader.flag(), reader.i64(), reader.u64()
@@ -90,7 +93,7 @@ def read_remains(reader: Reader, profile: Profile) -> tuple[Stream, Seq]:
 
 
 def write_stream_index(writer: Writer, stream: Stream) -> None:
-    """Append the state of ``stream`` with the body store locations of its messages instead of their contents."""
+    """Append the state of ``stream``, with the disk location of each message instead of its content."""
     _write_head(writer, stream)
     paging.write_index(stream.store, writer)
     stream.expiry.write(writer)
@@ -105,9 +108,9 @@ def read_stream_index(reader: Reader, profile: Profile, body_store: BodyStore, *
 
 
 def copy_stream(stream: Stream, body_store: BodyStore) -> tuple[Stream, list[str]]:
-    """Copy a stream to another body store, holding only a few messages in memory at a time.
+    """Copy a stream to another ``BodyStore``, holding only a few messages in memory at a time.
 
-    Return the copy and an error text for each message that could not be read.
+    Return the copied stream and an error text for each message that could not be read.
     """
     writer = Writer()
     _write_head(writer, stream)
@@ -172,8 +175,8 @@ def fork(stream: Stream) -> Stream:
 def restore_messages(stream: Stream, messages: list[StoredMessage], last_seq: Seq, timestamp: Nanos) -> None:
     """Append ``messages`` to the stream without enforcing limits, and continue the sequence after ``last_seq``.
 
-    The duplicate window is rebuilt as it is after a restart, from the IDs of the stored messages in the window that
-    ends at ``timestamp``.
+    The duplicate window is rebuilt from the IDs of the restored messages, in the same way as after a restart. A message
+    ID is remembered only if the message is still within the duplicate window at the time ``timestamp``.
     """
     store, window = stream.store, stream.window
     for message in messages:

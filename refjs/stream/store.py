@@ -1,11 +1,11 @@
 """The messages of a stream, by sequence and by subject.
 
-The store does not implement limits, retention or expiry. An operation on one message costs the same whether the store
-holds ten messages or a million.
+The message store does not implement limits, retention or expiry. An operation on one message costs the same whether the
+store holds ten messages or a million.
 
-A new message is cached in memory. If the stream has a body store, older messages are on disk, and ``pages`` has an
-index row for each of them (docs/decisions/0020). Whether a message is cached is not part of the stream's state, and
-does not affect digests, responses or outcomes.
+A newly stored message is cached in memory. If the stream has a ``BodyStore``, older messages are moved to disk, and the
+index ``pages`` has one row for each message on disk (docs/decisions/0020). Whether a message is in memory or on disk
+does not affect state hashes, API responses or the results of log entries.
 
 Three modules work on the store's attributes directly: ``stream.paging`` moves messages to disk and saves the index,
 ``stream.compaction`` empties sparse segments, and ``stream.incremental`` scans the store in steps.
@@ -27,9 +27,9 @@ from refjs.types.message import Home, LostMessage, StoredMessage
 from refjs.types.units import Nanos, Seq, Subject
 
 CACHED_MAX: Final = 4096
-"""The number of cached messages above which a store with a body store spills to disk."""
+"""The number of messages in memory above which a disk-backed message store moves older messages to disk."""
 CACHED_BYTES_MAX: Final = 4 << 20
-"""The value of ``MessageStore.cached_bytes`` above which a store with a body store spills to disk."""
+"""The number of newly cached body bytes above which a disk-backed message store moves messages to disk."""
 
 _MEMORY_OVERHEAD: Final = 16
 _FILE_OVERHEAD: Final = 30
@@ -50,9 +50,9 @@ def size_of(storage: StorageKind, subject: Subject, header_size: int, size: int)
 
 @final
 class SubjectChain:
-    """The messages of one subject, linked from oldest to newest.
+    """The messages of one subject, as a doubly linked list from oldest to newest.
 
-    ``number`` identifies the subject in the on-disk index.
+    ``number`` is the numeric ID that identifies the subject in the on-disk index.
     """
 
     __slots__ = ("_store", "count", "newest_seq", "number", "oldest_seq", "subject")
@@ -90,21 +90,28 @@ class MessageStore(Home):
         self.bytes = 0
         self.subjects: SubjectTree[SubjectChain] = SubjectTree()
         self.chains: list[SubjectChain | None] = [None]
-        """The subject chains, by number. In the on-disk index, number 0 means that a row has no message."""
+        """The message list of each subject, indexed by numeric subject ID.
+
+        The subject ID 0 is reserved to mark a row without a message in the on-disk index.
+        """
         self.free_numbers: list[int] = []
         self.cached: dict[Seq, StoredMessage] = {}
-        """The messages in memory, oldest first. Every cached message is newer than the messages in ``pages``."""
+        """The messages in memory, oldest first. Every message in memory is newer than all messages on disk."""
         self.newest: StoredMessage | None = None
-        """The last message that was added, if it is cached.  The next message often has the same subject."""
+        """The most recently added message, if it is still in memory.
+
+        Keeping the last message saves a lookup when the next message has the same subject.
+        """
         self.gaps = SequenceGaps()
 
         # Paging: see ``stream.paging``.
         self.body_store = body_store
         self.pages: MessageIndex | None = None if body_store is None else MessageIndex(body_store)
         self.cached_bytes = 0
-        """The total size of the bodies that were added since the last spill to disk."""
+        """The total size of the message bodies that were added since messages were last moved to disk."""
         self.must_spill = False
-        """Whether the cache has passed a threshold, so that the host should call ``paging.make_room``."""
+        """Whether the in-memory message cache is too large, so that ``paging.make_room`` should move messages to disk.
+        """
         self.lost: list[Seq] = []
         """The first sequence of each index page that could not be read when the index was loaded."""
 
@@ -113,7 +120,7 @@ class MessageStore(Home):
         self.tallies: list[Tally] = []
         """The incremental message counts that are in progress, or finished but not yet used."""
         self.removals: list[Removals] = []
-        """One record for each ``MissingSeqs`` scan in progress."""
+        """The messages that were removed during each ongoing scan for deleted sequences."""
 
     @property
     def num_deleted(self) -> int:
@@ -195,7 +202,7 @@ class MessageStore(Home):
     def pass_over(self, seq: Seq) -> None:
         """Skip ahead so that the next message gets the sequence ``seq``.
 
-        Skipping preserves the gaps of an origin stream.
+        A mirror skips sequences in order to reproduce the sequence gaps of its origin stream.
         """
         if seq - self.last_seq > LONG_GAP and len(self):
             self.gaps.add(self.last_seq + 1, seq, self.first_seq)
@@ -204,10 +211,10 @@ class MessageStore(Home):
             self.first_seq = seq
 
     def remove(self, message: StoredMessage, *, more: bool = False) -> None:
-        """Remove a stored message, and advance the first sequence if necessary.
+        """Remove a stored message, and advance the stream's first sequence if necessary.
 
-        If ``more`` is true, the first sequence is not advanced, and the caller must call ``find_first`` after the last
-        removal.
+        If ``more`` is true, the store's first sequence is not updated, and the caller must call ``find_first`` after
+        removing the last of its messages.
         """
         seq = message.seq
         cached = self.cached.pop(seq, None)
@@ -245,7 +252,7 @@ class MessageStore(Home):
             chain.newest_seq = older
 
     def end_chain(self, chain: SubjectChain) -> None:
-        """Forget a subject that has no messages left, and make its number available again."""
+        """Forget a subject that has no messages left, and make its numeric ID available for reuse."""
         self.subjects.delete(chain.subject)
         self.chains[chain.number] = None
         self.free_numbers.append(chain.number)
@@ -282,12 +289,15 @@ class MessageStore(Home):
         self.chains, self.free_numbers = [None], []
 
     def free_memory(self) -> None:
-        """Release the messages of a store that is no longer used, because the garbage collector runs only rarely."""
+        """Release the messages of a store that is no longer used.
+
+        The messages are released explicitly because the server runs Python's garbage collector only rarely.
+        """
         self.is_gone = True
         self._discard()
 
     def finish_removals(self) -> None:
-        """Finish every ``MissingSeqs`` scan now, because the messages that it reads are about to be dropped."""
+        """Complete every ongoing scan for deleted sequences, before the store's messages are dropped."""
         for removals in self.removals:
             removals.finish()
 
@@ -312,7 +322,8 @@ class MessageStore(Home):
     def read_body(self, message: StoredMessage) -> bytes:
         assert self.body_store is not None
         location, pages = message.location, self.pages
-        if pages is not None and pages.has_moved:  # Compaction may have moved the body since the message was built.
+        # Compaction may have moved the body on disk after this message object was created.
+        if pages is not None and pages.has_moved:
             row = pages.get(message.seq)
             location = location if row is None else row.location
         try:
@@ -356,7 +367,7 @@ class MessageStore(Home):
         return self.get(self.first_seq)
 
     def locations(self) -> list[tuple[int, int]]:
-        """Return the location and size of everything that the store keeps in its body store."""
+        """Return the disk location and size of every message body and index page of this store."""
         return [] if self.pages is None else self.pages.locations()
 
     def messages(self) -> Iterator[StoredMessage]:
@@ -425,7 +436,7 @@ class MessageStore(Home):
         return found
 
     def chains_of(self, start: Seq, end: Seq) -> list[SubjectChain]:
-        """Return the subject chain of each message in ``[start, end)``, in sequence order."""
+        """Return, for each message in ``[start, end)`` in sequence order, the message list of its subject."""
         found: list[SubjectChain] = []
         if self.pages is not None and start < self.pages.end:
             numbers = self.pages.chains_between(start, min(end, self.pages.end))
@@ -440,7 +451,8 @@ class MessageStore(Home):
     def count_from(self, seq: Seq, chains: list[SubjectChain] | None = None) -> int:
         """Return the number of messages at or after ``seq``.
 
-        If ``chains`` is given, only the messages in those chains are counted. ``chains`` must not contain duplicates.
+        If ``chains`` is given, only messages on the subjects in ``chains`` are counted. ``chains`` must not contain
+        duplicates.
         """
         if seq > self.last_seq or seq <= self.first_seq:
             everything = len(self) if chains is None else sum([chain.count for chain in chains])
@@ -459,12 +471,12 @@ class MessageStore(Home):
         return count + self._count_parted(seq, parted)
 
     def _count_parted(self, seq: Seq, chains: list[SubjectChain]) -> int:
-        """Count the messages at or after ``seq`` in ``chains``, which also have messages before ``seq``."""
+        """Count the messages at or after ``seq`` on subjects that have messages on both sides of ``seq``."""
         pages, cached, count = self.pages, self.cached, 0
         if pages is not None and pages.count and seq < pages.end and chains:
             count = pages.count_between(seq, pages.end, {chain.number for chain in chains})
             seq = pages.end
-        # A scan is cheaper than walking each chain.
+        # Scanning the remaining sequences is cheaper here than following the linked list of each subject.
         if sum([chain.count for chain in chains]) > 2 * (self.last_seq - seq):
             subjects = {chain.subject for chain in chains}
             last = [cached.get(each) for each in range(seq, self.last_seq + 1)]
@@ -474,7 +486,10 @@ class MessageStore(Home):
         return count
 
     def _count_back(self, seq: Seq, chain: SubjectChain) -> int:
-        """Count the cached messages of ``chain`` at or after ``seq``, walking from the nearer end of the chain."""
+        """Count one subject's in-memory messages at or after ``seq``.
+
+        The subject's linked list of messages is traversed from the end that is closer to ``seq``.
+        """
         count, cached = 0, self.cached
         if self.pages is None and seq - chain.oldest_seq < chain.newest_seq - seq:
             message = cached.get(chain.oldest_seq)

@@ -1,8 +1,8 @@
 """The stream state machine, whose state is the result of applying log entries in order (docs/decisions/0002).
 
 ``check`` predicts the outcome of a publish without changing the stream, and ``apply`` performs the change. The leader
-may call ``check`` early, to reject a publish without writing to the log. Only the outcome of ``apply`` is final,
-because entries that were proposed in the meantime can change the result.
+may call ``check`` before proposing a message, to reject the message without writing to the log. A message that passes
+``check`` can still be rejected by ``apply``, because other log entries may be applied in between.
 
 A stream has no reference to its consumers. The caller passes ``wanted`` to indicate whether any consumer is interested
 in a message, and calls ``take_removed`` to find out which messages were removed.
@@ -68,10 +68,10 @@ class Stream:
     def __init__(
         self, config: StreamConfig, created: Nanos, profile: Profile, body_store: BodyStore | None = None
     ) -> None:
-        """Create an empty stream. If ``body_store`` is given, older messages are moved there from memory."""
+        """Create an empty stream. If ``body_store`` is given, the stream moves older messages from memory to disk."""
         self.config = config
         self.takes_any = _takes_any(config)
-        """Whether the stream accepts every message without headers, regardless of the messages already stored."""
+        """Whether the stream's configuration allows skipping all publish checks for a message without headers."""
         self.created = created
         self.profile = profile
         self.store = MessageStore(config.storage, config.first_seq, body_store)
@@ -86,9 +86,10 @@ class Stream:
     # -- publishing ---------------------------------------------------------------------------------------------
 
     def check(self, entry: Publish) -> PublishOutcome | None:
-        """Return the outcome that would prevent ``entry`` from being stored now, or None.
+        """Return why a published message would be rejected or treated as a duplicate now, or None.
 
-        The checks assume that a consumer is interested in the message, and run in the order of STR-PUB-007.
+        The publish checks run in the order of rule STR-PUB-007, and assume that a consumer is interested in the
+        message.
         """
         conditions = _conditions_of(entry)
         return self._check_offer(entry, conditions) or self._check_store(entry, conditions)
@@ -130,7 +131,11 @@ class Stream:
         return None
 
     def _check_store(self, entry: Publish, conditions: Conditions | None) -> Refused | None:
-        """Run the checks that apply only if the message will be stored. The size includes data added by the server."""
+        """Run the publish checks that apply only if the message will be stored.
+
+        The size limit applies to the message as it will be stored, including any headers or payload that the server
+        added.
+        """
         if conditions is not None and 0 <= self.config.max_msg_size < len(entry.body):
             return Refused(table.STREAM_MESSAGE_EXCEEDS_MAXIMUM)
         if conditions is not None and conditions.ttl == INVALID and self.profile.per_message_ttl:
@@ -229,11 +234,11 @@ class Stream:
                 assert_never(entry)
 
     def publish(self, entry: Publish, *, wanted: bool, checked: bool = False) -> PublishOutcome:
-        """Apply a publish.
+        """Apply a log entry for a published message.
 
-        Under interest retention, ``wanted`` is false if no consumer is interested. The message then uses up a sequence
-        but is not stored. If ``checked`` is true, the message was validated as part of its batch and is not checked
-        again.
+        Under interest retention, ``wanted`` is false if no consumer is interested in the message. A message that no
+        consumer is interested in consumes a sequence number but is not stored. If ``checked`` is true, the message was
+        validated as part of its atomic batch and is not checked again.
         """
         self.timestamp = max(self.timestamp, entry.timestamp)
         if self.window.ages:
@@ -275,7 +280,7 @@ class Stream:
         return Stored(message, rollup, previous)
 
     def enforce_limits(self, message: StoredMessage, rollup: bytes) -> None:
-        """Remove the messages that a newly stored message displaces through limits or a rollup, as ``publish`` does."""
+        """Remove the older messages that exceed the stream's limits or are rolled up after ``message`` is stored."""
         if message.header_size:
             self.expiry.add(message)
         if self.config.allow_msg_schedules:
@@ -299,7 +304,7 @@ class Stream:
     def fire(self, entry: Fire, *, wanted: bool) -> PublishOutcome | Removed:
         """Publish the message of the schedule at ``entry.seq``, unless the schedule has been removed.
 
-        ``wanted`` has the same meaning as in ``publish``.
+        ``wanted`` is false if the stream has interest retention and no consumer is interested in the message.
         """
         self.timestamp = max(self.timestamp, entry.timestamp)
         schedule = self.store.get(entry.seq) if entry.seq in self.schedules.fired else None
@@ -316,8 +321,9 @@ class Stream:
     def _as_stored(self, entry: Publish, conditions: Conditions) -> Publish | Refused:
         """Return ``entry`` in the form in which it is stored.
 
-        A counter increment gets the new total as its payload. A schedule gets a rollup header. A message TTL that is
-        shorter than the delete marker TTL is raised to the marker TTL.
+        A counter increment is stored with the counter's new total as its payload. A schedule message is stored with a
+        rollup header. A message TTL that is shorter than the stream's delete marker TTL is raised to the delete marker
+        TTL.
         """
         if conditions.increment and self.profile.counters:
             return self._counted(entry, conditions.increment)
@@ -342,7 +348,10 @@ class Stream:
             self.window.remember(self.last_msg_id, seq, timestamp)
 
     def _roll_up(self, message: StoredMessage, scope: bytes) -> None:
-        """Remove the messages that the rollup ``message`` replaces. Wildcards in its subject act as a pattern."""
+        """Remove the messages that the rollup ``message`` replaces.
+
+        If the subject of a rollup message contains wildcards, the rollup removes the messages on all matching subjects.
+        """
         if scope == b"sub" and has_wildcards(message.subject):
             for matched in self._matching(message.subject):
                 if matched is not message:
@@ -355,7 +364,10 @@ class Stream:
             older = following
 
     def _enforce_subject_limit(self, subject: Subject) -> None:
-        """Remove the oldest messages on ``subject`` until its limit holds, under any discard policy (STR-LIM-003)."""
+        """Remove the oldest messages on ``subject`` until ``max_msgs_per_subject`` is met (STR-LIM-003).
+
+        The per-subject limit removes old messages regardless of the stream's discard policy.
+        """
         limit, chain = self.config.max_msgs_per_subject, self.store.subjects.get(subject)
         while chain is not None and 0 < limit < chain.count:
             self._remove(chain.oldest)
@@ -363,7 +375,7 @@ class Stream:
     def _enforce_subject_limits(self) -> None:
         """Enforce a new per-subject limit on every subject.
 
-        Of up to a million subjects, usually few exceed the limit.
+        A stream can have a million subjects, but usually only a few of them exceed the per-subject limit.
         """
         limit, subjects = self.config.max_msgs_per_subject, self.store.subjects
         if max([chain.count for chain in subjects.values.values()], default=0) > limit:
@@ -451,7 +463,7 @@ class Stream:
     def _remove_all(self, messages: list[StoredMessage]) -> Removed:
         """Remove ``messages``, which must be sorted oldest first.
 
-        The first sequence is updated only once, at the end.
+        The stream's first sequence is updated only once, after all of the messages are removed.
         """
         is_first_among = bool(messages) and messages[0].seq == self.store.first_seq
         for message in messages:
@@ -556,9 +568,9 @@ class Stream:
         self.removed.append(message)
 
     def lose(self, last_seq: Seq) -> None:
-        """Continue after ``last_seq``.
+        """Advance the stream's last sequence to ``last_seq`` after messages were lost.
 
-        The messages up to that sequence are lost, and their sequences are not reused.
+        The sequences of lost messages are never assigned to new messages.
         """
         if self.store.last_seq < last_seq:
             self.store.pass_over(last_seq)
