@@ -1,10 +1,12 @@
-"""Parses conformance vectors, which are JSON files that follow ``vector.schema.json``.
+"""Parses conformance test vectors, which are JSON files that follow ``vector.schema.json``.
 
-A vector is a short protocol exchange with a server. Its steps send data and expect responses on named connections, and
-it lists the requirements that it checks. docs/vector-format.md explains how to write a vector runner in any language.
+A test vector is a short protocol exchange with a server. The steps of a vector send data and expect responses on named
+connections. Each vector also lists the specification rules that it checks. docs/vector-format.md explains how to write
+a vector runner in any language.
 
-The JSON schema defines the format. The records in this module use the schema's names and defaults, and a test checks
-that they agree. ``load`` reports an invalid file in one sentence that includes the location of the error.
+The JSON schema is the authoritative definition of the vector format. The dataclasses in this module use the field names
+and defaults of the JSON schema, and a test checks that the two agree. ``load`` reports an invalid file in one sentence
+that includes the location of the error.
 """
 
 from __future__ import annotations
@@ -37,7 +39,7 @@ _VALIDATOR: Final = jsonschema.validators.extend(jsonschema.Draft202012Validator
 
 
 _Object: TypeAlias = dict[str, Any]
-"""A JSON object that has passed schema validation. Its values are typed as ``Any`` for that reason."""
+"""A JSON object that has passed schema validation, so its values are typed as ``Any`` and are not checked again."""
 
 
 class VectorError(Exception):
@@ -202,7 +204,10 @@ class Expect:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Silent:
-    """A step that expects no further messages on ``sub``, or no further data on ``on`` if ``sub`` is None."""
+    """A step that checks that the subscriptions in ``sub`` receive no further messages.
+
+    If ``sub`` is None, the step checks that the connection named ``on`` receives no further data.
+    """
 
     on: str = "c"
     sub: str | list[str] | None = None
@@ -272,7 +277,10 @@ Operation: TypeAlias = Restart | Stop | Start | Reload
 
 @unique
 class Need(StrEnum):
-    """The kind of control over the server that a vector needs. Each value is used in the skip message."""
+    """The kind of control over the server that a vector needs.
+
+    Each enum value is the text that appears in the report if the vector is skipped.
+    """
 
     RESTART = "a server restart"
     CONFIGURATION = "a configuration change"
@@ -370,8 +378,8 @@ def duration(text: str) -> Nanos:
 def load(path: Path, *, trusted: bool = False) -> Vector:
     """Load the vector in ``path``. Raise ``VectorError`` if the file is unreadable or invalid.
 
-    Schema validation takes most of the loading time, so it is skipped for ``trusted`` files, which the test suite
-    validates.
+    Schema validation takes most of the loading time, so it is skipped if ``trusted`` is True. The built-in vectors are
+    loaded without schema validation, because the test suite already validates them.
     """
     try:
         data = json_file.read_bytes(path)

@@ -1,8 +1,9 @@
-"""The rules of JetStream as short, unoptimised Python.
+"""A short, unoptimised Python model of the rules of JetStream.
 
-This package models one stream and its pull consumers on a standalone server. It keeps messages in a list and
-recomputes every count when it is asked. It imports nothing else from refjs, and it has no clock and no I/O. The rest
-of refjs is an optimised implementation of the same rules, and property tests compare the two.
+This package models one stream and its pull consumers on a standalone server. The model keeps messages in a list and
+recomputes every count on demand. The model imports nothing else from refjs, reads no clock and does no I/O. The rest of
+refjs is an optimised implementation of the same JetStream rules, and property tests compare that implementation with
+this model.
 
 >>> js = JetStream(StreamConfig(retention="workqueue"))
 >>> js.publish("orders.new", b"book")
@@ -15,17 +16,17 @@ PubAck(seq=1, duplicate=False)
 
 Read the modules in this order, next to docs/how-jetstream-works.md:
 
-1. ``subjects``, ``errors`` and ``message`` define the vocabulary.
-2. ``config`` lists the settings, their defaults, and the combinations that the server rejects.
+1. ``subjects``, ``errors`` and ``message`` define subject matching, API errors and the message type.
+2. ``config`` lists the stream and consumer settings, their defaults, and the combinations that the server rejects.
 3. ``stream`` covers publishing, deduplication, limits, purging and deleting.
 4. ``consumer`` covers start positions, delivery, acknowledgement, redelivery and replay.
 5. ``retention`` decides when an acknowledgement removes a message from the stream.
 6. ``pull`` decides which pull request receives each message.
-7. ``jetstream`` connects these parts and moves the clock.
+7. ``jetstream`` connects the stream to its consumers and advances the simulated clock.
 
-Field names are those of the JetStream API. Durations and timestamps are integer nanoseconds, as they are in that API.
-An operation that the server rejects returns an ``ApiError`` and changes nothing. IDs such as STR-DUP-001 refer to the
-rule catalogue in docs/spec.
+The model uses the same field names as the JetStream API. Durations and timestamps are integer nanoseconds, as they are
+in the JetStream API. An operation that the server rejects returns an ``ApiError`` and changes nothing. IDs such as
+STR-DUP-001 refer to the rule catalogue in docs/spec.
 
 The package leaves out:
 

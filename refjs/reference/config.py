@@ -1,8 +1,9 @@
 """Stream and consumer settings, their defaults, and the combinations that the server rejects.
 
-The defaults are those that the server applies if a field is missing from the request. Client libraries can have other
-defaults. A limit of 0 or -1 means "unlimited" unless its description says otherwise. Each check returns the first
-error that applies, in the server's order.
+Each default in this module is the value that the server applies if the field is missing from the request. Client
+libraries can have different defaults than the server. A limit of 0 or -1 means "unlimited" unless the setting's
+description says otherwise. If a configuration has several errors, the validation functions return the error that
+nats-server reports first.
 """
 
 from __future__ import annotations
@@ -40,11 +41,17 @@ class StreamConfig:
     discard: Literal["old", "new"] = "old"
     """Whether a full stream removes its oldest messages or rejects new ones."""
     discard_new_per_subject: bool = False
-    """Whether a full subject rejects new messages too. Otherwise a new message replaces the subject's oldest one."""
+    """Whether the stream rejects a new message on a subject that has reached ``max_msgs_per_subject``.
+
+    If this setting is False, the new message replaces the oldest message on that subject.
+    """
     duplicate_window: int = 0
-    """How long a ``Nats-Msg-Id`` is remembered. 0 selects the default: deduplication cannot be turned off."""
+    """How long the stream remembers a ``Nats-Msg-Id`` for deduplication.
+
+    A duplicate window of 0 selects the default, so deduplication cannot be turned off.
+    """
     first_seq: int = 0
-    """The sequence of the first message, if it is not 1."""
+    """The sequence number to assign to the stream's first message, or 0 to start at sequence 1."""
     allow_rollup_hdrs: bool = False
     allow_msg_ttl: bool = False
     deny_delete: bool = False
@@ -57,7 +64,7 @@ class StreamConfig:
 
 
 def check_stream(config: StreamConfig) -> ApiError | None:
-    """Return the reason why no stream can have these settings, or None (STR-CFG-041)."""
+    """Return the error with which the server rejects a stream configuration, or None if it is valid (STR-CFG-041)."""
     per_subject = config.discard_new_per_subject
     problems = {
         "max age needs to be >= 100ms": 0 < config.max_age < 100 * MILLISECOND,
@@ -85,7 +92,7 @@ def check_stream_update(old: StreamConfig, new: StreamConfig) -> ApiError | None
 
 
 def seal(config: StreamConfig) -> StreamConfig:
-    """Return ``config`` with the settings that sealing forces (STR-UPD-004)."""
+    """Return ``config`` with the settings that the server forces on a sealed stream (STR-UPD-004)."""
     frozen = replace(config, duplicate_window=config.window(), max_age=0, discard="new")
     return replace(frozen, deny_delete=True, deny_purge=True, allow_rollup_hdrs=False)
 
@@ -100,20 +107,26 @@ class ConsumerConfig:
     filter_subject: str = ""
     filter_subjects: tuple[str, ...] = ()
     ack_policy: AckPolicy = "none"
-    """The server's default is "none", but most client libraries send "explicit"."""
+    """The server's default ack policy is "none", but most client libraries send "explicit"."""
     ack_wait: int = 0
-    """How long the server waits for an acknowledgement. 0 selects the default of 30 seconds."""
+    """How long the server waits for an acknowledgement. An ack wait of 0 selects the default of 30 seconds."""
     backoff: tuple[int, ...] = ()
-    """The wait after the first delivery, after the second, and so on. It replaces ``ack_wait``."""
+    """The ack waits for a message's first delivery, second delivery, and so on.
+
+    If ``backoff`` is set, ``ack_wait`` is ignored.
+    """
     max_deliver: int = -1
     """The maximum number of deliveries of one message, including the first."""
     max_ack_pending: int = 0
-    """The maximum number of unacknowledged messages. 0 selects the default of 1,000, and -1 means unlimited."""
+    """The maximum number of unacknowledged messages.
+
+    A ``max_ack_pending`` of 0 selects the default of 1,000, and -1 means unlimited.
+    """
     replay_policy: Literal["instant", "original"] = "instant"
     max_batch: int = 0
     max_waiting: int = 512
     priority_policy: PriorityPolicy = "none"
-    """Any policy other than "none" implies a single priority group that all requests belong to."""
+    """With any priority policy other than "none", the model puts all pull requests in a single priority group."""
     priority_timeout: int = 2 * MINUTE
 
     def filters(self) -> tuple[str, ...]:
@@ -125,15 +138,22 @@ class ConsumerConfig:
         return not self.filters() or any(matches(pattern, subject) for pattern in self.filters())
 
     def wait_after(self, num_delivered: int) -> int:
-        """Return the ack wait after a message's n-th delivery. The last backoff entry repeats (CON-ACK-011)."""
+        """Return how long the server waits for an ack after a message's n-th delivery (CON-ACK-011).
+
+        If a message has been delivered more times than ``backoff`` has entries, the last entry is used.
+        """
         if self.backoff:
             return self.backoff[min(num_delivered, len(self.backoff)) - 1]
         return self.ack_wait or 30 * SECOND
 
 
 def check_consumer(config: ConsumerConfig, retention: Retention) -> ApiError | None:
-    """Return the reason why no consumer of such a stream can have these settings, or None (CON-CFG-032)."""
-    if 0 < config.max_deliver < len(config.backoff):  # Despite the text, equal numbers are accepted.
+    """Return the error with which the server rejects a consumer configuration, or None (CON-CFG-032).
+
+    ``retention`` is the retention policy of the consumer's stream.
+    """
+    # The server accepts a max_deliver that equals the number of backoff values, despite the error text.
+    if 0 < config.max_deliver < len(config.backoff):
         return ApiError(10116, "max deliver is required to be > length of backoff values")
     if retention == "workqueue" and config.ack_policy == "none":
         return ApiError(10084, "consumer in pull mode requires explicit ack policy on workqueue stream")

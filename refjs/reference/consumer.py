@@ -1,17 +1,20 @@
-"""A consumer: a position in a stream, and a record of the deliveries that are not acknowledged yet.
+"""Models a consumer, which tracks its position in a stream and the deliveries that are not acknowledged yet.
 
-For a given consumer, each message that passes the filter is in one of these states:
+For a given consumer, each message that matches the consumer's filter is in one of four states:
 
-- *undelivered*: the consumer has not reached it. It counts in ``num_pending``.
-- *ack pending*: it was delivered, and the consumer is waiting for the acknowledgement. It counts in
-  ``num_ack_pending``. After a nak or a timeout it also joins the redelivery queue, and it remains ack pending.
-- *exhausted*: it was delivered ``max_deliver`` times without an acknowledgement, and it will not be delivered again.
-- *done*: it was acknowledged or terminated, or it lies before the start position. The consumer keeps no record of it.
+- An *undelivered* message has not been reached by the consumer, and counts in ``num_pending``.
+- An *ack pending* message has been delivered but not acknowledged, and counts in ``num_ack_pending``. After a nak or an
+  ack timeout, a message joins the redelivery queue but still counts in ``num_ack_pending``.
+- An *exhausted* message was delivered ``max_deliver`` times without an acknowledgement, and will not be delivered
+  again.
+- A message is *done* if it was acknowledged or terminated, or if it precedes the consumer's start position. The
+  consumer keeps no record of acknowledged, terminated or skipped messages.
 
-Two counters are involved. The *stream sequence* identifies a message. The *consumer sequence* numbers this consumer's
-deliveries, so a redelivery has the same stream sequence and a new consumer sequence.
+Each delivery has two sequence numbers. The *stream sequence* identifies a message. The *consumer sequence* numbers a
+consumer's deliveries, so a redelivery has the same stream sequence and a new consumer sequence.
 
-This module decides which message is delivered next. ``pull`` decides when, and to which request.
+This module decides which message is delivered next. The ``pull`` module decides when a message is delivered, and to
+which pull request.
 """
 
 from __future__ import annotations
@@ -25,7 +28,7 @@ from refjs.reference.stream import Stream
 
 
 class SequencePair(NamedTuple):
-    """A position of a consumer, expressed in both counters."""
+    """A position of a consumer, expressed as a consumer sequence and a stream sequence."""
 
     consumer_seq: int
     stream_seq: int
@@ -43,7 +46,7 @@ class Delivery(NamedTuple):
 
 
 class ConsumerInfo(NamedTuple):
-    """The counters of consumer info (CON-POS-008 to CON-POS-011)."""
+    """The counters that a CONSUMER.INFO response reports (CON-POS-008 to CON-POS-011)."""
 
     delivered: SequencePair
     ack_floor: SequencePair
@@ -58,16 +61,17 @@ class AckPending:
     """The record of a message that was delivered and is not acknowledged yet."""
 
     consumer_seq: int
-    """The consumer sequence of the message's first delivery. Redeliveries do not change it."""
+    """The consumer sequence of the message's first delivery, which stays the same when the message is redelivered."""
     num_delivered: int = 0
     deadline: int = 0
 
 
 def start_position(config: ConsumerConfig, stream: Stream, now: int) -> tuple[list[int], int]:
-    """Return where a new consumer starts (CON-POS-001 to CON-POS-007).
+    """Return the start position of a new consumer, as a list of sequences and a next sequence.
 
-    The consumer first delivers the sequences in the returned list, which only ``last_per_subject`` uses. It then
-    delivers every matching message from the returned sequence onwards.
+    A new consumer first delivers the messages in the returned list, which is empty unless the deliver policy is
+    ``last_per_subject``. The consumer then delivers every matching message from the returned sequence onwards
+    (CON-POS-001 to CON-POS-007).
     """
     first, last = max(stream.first_seq, 1), stream.last_seq
     matching = [message for message in stream.messages if config.accepts(message.subject)]
@@ -76,16 +80,20 @@ def start_position(config: ConsumerConfig, stream: Stream, now: int) -> tuple[li
             return [], first
         case "new":
             return [], last + 1
-        case "by_start_sequence":  # If the sequence is beyond the end, the consumer waits for the stream to reach it.
+        # If the start sequence is beyond the end of the stream, the consumer waits for the stream to reach it.
+        case "by_start_sequence":
             return [], max(config.opt_start_seq, first)
         case "by_start_time":
             time = config.opt_start_time or 0
             later = [message.seq for message in stream.messages if message.timestamp >= time]
-            if time > now or not later:  # A time in the future behaves like "new". The consumer does not wait for it.
+            # A start time in the future behaves like deliver policy "new", so the consumer does not wait for the start
+            # time.
+            if time > now or not later:
                 return [], last + 1
             return [], max(later[0], matching[0].seq if matching and matching[0].seq < last else 0)
         case "last":
-            if config.filters() in ((), (">",)):  # If the last message was deleted, there is nothing to deliver.
+            # If the stream's last message was deleted, deliver policy "last" delivers no existing message.
+            if config.filters() in ((), (">",)):
                 return [], max(last, first)
             return [], matching[-1].seq if matching else first
         case "last_per_subject":
@@ -96,7 +104,7 @@ def start_position(config: ConsumerConfig, stream: Stream, now: int) -> tuple[li
 
 
 class Consumer:
-    """The state of one consumer. It reads the stream and never changes it."""
+    """The state of one consumer. A ``Consumer`` reads its stream but never modifies the stream."""
 
     def __init__(self, name: str, config: ConsumerConfig, stream: Stream, now: int) -> None:
         self.name = name
@@ -106,18 +114,24 @@ class Consumer:
         self.delivered = SequencePair(0, min([*self.initial, self.next_seq]) - 1)
         """The number of deliveries so far, and the highest stream sequence that was delivered or skipped."""
         self.ack_floor = self.delivered
-        """The position up to which no acknowledgement is outstanding."""
+        """The consumer position up to which no delivery is waiting for an acknowledgement."""
         self.ack_pending: dict[int, AckPending] = {}
         """The unacknowledged messages, by stream sequence."""
         self.redelivery_queue: list[int] = []
         self.exhausted: set[int] = set()
         self.replaying = config.replay_policy == "original" and bool(self.undelivered())
         self.last_sent: Message | None = None
-        """The last message that was delivered for the first time."""
+        """The most recently delivered message, not counting redeliveries."""
         self.gap_start: int | None = None
-        """The time when the current replay gap started, or None if no gap has started since ``last_sent``."""
+        """The time when the consumer started the delay between two messages under the "original" replay policy.
+
+        The value is None if no delay has started since ``last_sent`` was delivered.
+        """
         self.replay_wait_until = 0
-        """The time when the current replay wait ends. Removing the delayed message does not shorten the wait."""
+        """The time when the current delay under the "original" replay policy ends.
+
+        Removing the delayed message from the stream does not shorten the delay.
+        """
 
     # -- reading ------------------------------------------------------------------------------------------------
 
@@ -127,7 +141,10 @@ class Consumer:
         return [message for message in ahead if self.config.accepts(message.subject)]
 
     def num_redelivered(self) -> int:
-        """Count the unacknowledged messages that were delivered more than once. This is not a total (CON-POS-010)."""
+        """Count the unacknowledged messages that were delivered more than once (CON-POS-010).
+
+        ``num_redelivered`` is not a running total, so it decreases when a redelivered message is acknowledged.
+        """
         return sum(pending.num_delivered > 1 for pending in self.ack_pending.values()) + len(self.exhausted)
 
     def info(self, num_waiting: int) -> ConsumerInfo:
@@ -137,7 +154,10 @@ class Consumer:
         return ConsumerInfo(self.delivered, self.ack_floor, *counts)
 
     def needs(self, message: Message) -> bool:
-        """Return whether the message is undelivered, ack pending or exhausted for this consumer (STR-RET-005)."""
+        """Return whether the consumer has yet to deliver the message or to receive its ack (STR-RET-005).
+
+        A message that reached ``max_deliver`` without an ack still counts as needed.
+        """
         seq = message.seq
         is_open = seq >= self.next_seq or seq in self.initial or seq in self.ack_pending or seq in self.exhausted
         return is_open and self.config.accepts(message.subject)
@@ -145,10 +165,11 @@ class Consumer:
     # -- delivery -----------------------------------------------------------------------------------------------
 
     def next_to_deliver(self, now: int) -> int | None:
-        """Return the stream sequence to deliver next, or None. Call this only if a request is waiting.
+        """Return the stream sequence to deliver next, or None. Call this method only if a pull request is waiting.
 
-        Redeliveries come before new messages (CON-DLV-006), and ``max_ack_pending`` does not block them (CON-DLV-007).
-        This is also the moment when the server notices that a message has no deliveries left (CON-ACK-013).
+        Redeliveries come before new messages (CON-DLV-006), and ``max_ack_pending`` does not block redeliveries
+        (CON-DLV-007). The server detects that a message has reached ``max_deliver`` when it tries to deliver the
+        message again (CON-ACK-013).
         """
         while self.redelivery_queue:
             seq = self.redelivery_queue[0]
@@ -161,16 +182,17 @@ class Consumer:
         return undelivered[0].seq
 
     def is_full(self) -> bool:
-        """Return whether ``max_ack_pending`` blocks new messages. All clients of the consumer share this limit."""
+        """Return whether ``max_ack_pending``, which all clients of the consumer share, blocks new deliveries."""
         return 0 < (self.config.max_ack_pending or 1000) <= len(self.ack_pending)
 
     def delay_for_replay(self, message: Message, now: int) -> bool:
-        """Start or continue the replay gap before ``message``, and return whether it must wait (CON-DLV-008).
+        """Return whether the replay policy delays ``message``, and start the delay if necessary (CON-DLV-008).
 
-        With ``replay_policy="original"``, a message waits as long as the gap between its timestamp and that of the
-        previous message. The gap starts when a request is waiting and ``max_ack_pending`` leaves room, so idle time
-        does not count. A gap that has started continues even if the request expires. The pacing ends permanently when
-        the consumer first catches up with the stream.
+        With ``replay_policy="original"``, each message is delayed by the difference between its timestamp and the
+        timestamp of the previous message. The replay delay starts only when a pull request is waiting and
+        ``max_ack_pending`` allows a delivery, so idle time does not count towards the delay. A replay delay that has
+        started continues even if the pull request expires. After the consumer first catches up with the stream, the
+        replay policy no longer delays any message.
         """
         if not self.replaying or self.last_sent is None:
             return False
@@ -193,7 +215,8 @@ class Consumer:
         self.delivered = SequencePair(self.delivered.consumer_seq + 1, max(self.delivered.stream_seq, seq))
         pending = self.ack_pending.get(seq) or AckPending(self.delivered.consumer_seq)
         pending.num_delivered += 1
-        if self.config.ack_policy == "none":  # The delivery itself counts as the acknowledgement (CON-DLV-004).
+        # With ack policy "none", the delivery itself counts as the acknowledgement (CON-DLV-004).
+        if self.config.ack_policy == "none":
             self.ack_floor = self.delivered
         else:
             pending.deadline = now + self.config.wait_after(pending.num_delivered)
@@ -202,9 +225,10 @@ class Consumer:
         return Delivery(self.name, seq, self.delivered.consumer_seq, pending.num_delivered, len(self.undelivered()))
 
     def skip_unmatched(self) -> None:
-        """Move an unused consumer past the messages that its filter excludes, when a request waits (CON-POS-014).
+        """Advance a consumer that has delivered nothing past the messages that its filter excludes (CON-POS-014).
 
-        On a file stream, nats-server can leave the reported position at 0 instead.
+        The server skips the excluded messages when a pull request is waiting. On a stream with file storage,
+        nats-server may instead keep reporting the consumer's position as 0.
         """
         if self.delivered.consumer_seq == 0 and self.ack_floor.stream_seq == 0 and not self.initial:
             undelivered = self.undelivered()
@@ -213,10 +237,11 @@ class Consumer:
     # -- acknowledgement ----------------------------------------------------------------------------------------
 
     def ack(self, seq: int, consumer_seq: int) -> list[int]:
-        """Handle ``+ACK`` or ``+TERM``, and return the stream sequences that it acknowledges (CON-ACK-008).
+        """Handle ``+ACK`` or ``+TERM``, and return the stream sequences that are acknowledged (CON-ACK-008).
 
-        With explicit acks, a late ack is accepted. It can answer any delivery of the message, even if the message is
-        queued for redelivery (CON-ACK-014) or exhausted (CON-ACK-016).
+        With ack policy "explicit", the server accepts an ack that arrives after the ack wait has ended. An ack for any
+        delivery of a message is valid, even if the message is queued for redelivery (CON-ACK-014) or has reached
+        ``max_deliver`` (CON-ACK-016).
         """
         if self.config.ack_policy == "all":
             return self._ack_all(seq, consumer_seq)
@@ -227,7 +252,11 @@ class Consumer:
         return [seq]
 
     def _ack_all(self, seq: int, consumer_seq: int) -> list[int]:
-        """Acknowledge every ack-pending message up to ``seq``. Exhausted messages stay exhausted (CON-ACK-004)."""
+        """Acknowledge every message up to ``seq`` that is waiting for an ack (CON-ACK-004).
+
+        With ack policy "all", an ack does not cover the messages that the consumer has abandoned because of
+        ``max_deliver``.
+        """
         seqs = sorted(earlier for earlier in self.ack_pending if earlier <= seq)
         is_outstanding = self.ack_floor.consumer_seq < consumer_seq <= self.delivered.consumer_seq
         if not seqs or not is_outstanding or seq > self.delivered.stream_seq:
@@ -238,10 +267,11 @@ class Consumer:
         return seqs
 
     def finish(self, seqs: list[int]) -> None:
-        """Stop waiting for the acks of these messages, and raise the ack floor if possible (CON-POS-011).
+        """Stop waiting for the acks of the messages in ``seqs``, and raise the ack floor if possible (CON-POS-011).
 
-        If nothing remains ack pending, the floor moves to ``delivered``. Otherwise it moves only if the delivery
-        directly above the floor was finished, and it stops just below the oldest message that is still ack pending.
+        If no message is waiting for an ack any longer, the ack floor moves to ``delivered``. If some messages are still
+        unacknowledged, the ack floor moves only if ``seqs`` includes the delivery directly above the ack floor. The ack
+        floor then stops just below the oldest message that is still waiting for an ack.
         """
         finished = [self.ack_pending[seq].consumer_seq for seq in seqs if seq in self.ack_pending]
         self._forget(seqs)
@@ -252,10 +282,11 @@ class Consumer:
             self.ack_floor = SequencePair(self.ack_pending[oldest].consumer_seq - 1, oldest - 1)
 
     def nak(self, seq: int, delay: int, now: int) -> None:
-        """Handle ``-NAK``: redeliver the message at once, or after ``delay`` (CON-ACK-005, CON-ACK-006).
+        """Handle ``-NAK`` by redelivering the message immediately or after ``delay`` (CON-ACK-005, CON-ACK-006).
 
-        A nak without a delay ignores the backoff. A delay is extended by the amount that the backoff has grown since
-        the first delivery. A nak affects only its own message, even with ``ack_policy="all"``.
+        A nak without a delay ignores the consumer's ``backoff`` setting. If a nak has a delay, the server adds the
+        difference between the message's current backoff interval and the first backoff interval. A nak affects only one
+        message, even with ``ack_policy="all"``.
         """
         pending = self.ack_pending.get(seq)
         if pending and delay:
@@ -266,7 +297,10 @@ class Consumer:
             self.redelivery_queue.append(seq)
 
     def in_progress(self, seq: int, now: int) -> None:
-        """Handle ``+WPI``: restart the ack timer. A message that is already queued stays queued (CON-ACK-007)."""
+        """Handle ``+WPI`` by restarting the message's ack timer (CON-ACK-007).
+
+        A ``+WPI`` does not remove a message from the redelivery queue.
+        """
         if pending := self.ack_pending.get(seq):
             pending.deadline = now + self.config.wait_after(pending.num_delivered)
 
@@ -277,10 +311,11 @@ class Consumer:
         return {seq: pending.deadline for seq, pending in self.ack_pending.items() if seq not in self.redelivery_queue}
 
     def expire_ack_waits(self, now: int) -> None:
-        """Queue the messages whose ack wait has ended for redelivery (CON-ACK-010).
+        """Queue for redelivery each message whose ack wait has ended (CON-ACK-010).
 
-        A message that has used its last delivery is normally queued too, and ``next_to_deliver`` exhausts it later.
-        It is exhausted here only if ``max_deliver`` is 1 or was lowered below its delivery count (CON-ACK-013).
+        A message that has reached ``max_deliver`` is normally queued too, and ``next_to_deliver`` later abandons it.
+        This method abandons a message immediately only if ``max_deliver`` is 1 or was lowered below the message's
+        delivery count (CON-ACK-013).
         """
         limit = self.config.max_deliver
         for seq in sorted(seq for seq, deadline in self.timers().items() if deadline <= now):
@@ -290,14 +325,20 @@ class Consumer:
                 self.redelivery_queue.append(seq)
 
     def exhaust(self, seq: int) -> None:
-        """Stop redelivering a message. This is not an ack: the ack floor and the stream do not change (CON-ACK-012)."""
+        """Stop redelivering a message that has reached ``max_deliver`` (CON-ACK-012).
+
+        Reaching ``max_deliver`` does not acknowledge the message, so the ack floor and the stream do not change.
+        """
         self._forget([seq])
         self.exhausted.add(seq)
 
     # -- changes to the stream or the consumer ------------------------------------------------------------------
 
     def on_removed(self, seqs: list[int]) -> None:
-        """Forget messages that have left the stream. The ack floor moves as it does for an ack (CON-PRG-004)."""
+        """Forget messages that were removed from the stream (CON-PRG-004).
+
+        The ack floor moves as if the removed messages had been acknowledged.
+        """
         self.initial = [seq for seq in self.initial if seq not in seqs]
         self.exhausted -= set(seqs)
         self.finish(seqs)
@@ -312,14 +353,17 @@ class Consumer:
             self.ack_floor = SequencePair(max(self.ack_floor.consumer_seq, consumer_seq), floor)
 
     def update(self, config: ConsumerConfig) -> None:
-        """Apply new settings. A new filter does not rewind the consumer (CON-CFG-034, CON-CFG-035)."""
+        """Apply new consumer settings. Changing the filter does not rewind the consumer (CON-CFG-034, CON-CFG-035)."""
         for pending in self.ack_pending.values():
             pending.deadline += config.wait_after(pending.num_delivered) - self.config.wait_after(pending.num_delivered)
         self.config = config
         self.initial = [message.seq for message in self.undelivered() if message.seq in self.initial]
 
     def reset(self, seq: int) -> None:
-        """Forget all deliveries and restart at ``seq``. 0 means after the finished messages (CON-RST-001)."""
+        """Forget all deliveries and restart the consumer at stream sequence ``seq`` (CON-RST-001).
+
+        If ``seq`` is 0, the consumer restarts after the messages that it has already finished processing.
+        """
         resume = self.ack_floor.stream_seq + 1
         if self.ack_pending:
             oldest = min(self.ack_pending)

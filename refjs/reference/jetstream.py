@@ -1,7 +1,8 @@
-"""One stream, its consumers and a clock: the object to use in a REPL.
+"""Defines the ``JetStream`` class, which combines one stream, its consumers and a clock for use in a REPL.
 
-Each method corresponds to a client operation. It applies the rule from one of the other modules, and then calls
-``_propagate``, which notifies the consumers of removed messages and serves the waiting pull requests.
+Each public method of ``JetStream`` corresponds to a client operation. A method first applies the JetStream rules that
+the other modules of this package implement. The method then calls ``_propagate``, which notifies the consumers of
+removed messages and serves the waiting pull requests.
 """
 
 from __future__ import annotations
@@ -27,7 +28,7 @@ from refjs.reference.subjects import matches
 
 
 class JetStream:
-    """A standalone server with one stream. Time passes only in ``advance``.
+    """A model of a standalone server with one stream. Time passes only when ``advance`` is called.
 
     The constructor raises ``ValueError`` if the server would refuse to create the stream.
     """
@@ -41,9 +42,9 @@ class JetStream:
         self.now = now
         self.stream = Stream(config)
         self.queues: dict[str, PullQueue] = {}
-        """Each consumer with its waiting requests, by name."""
+        """Each consumer and its waiting pull requests, keyed by consumer name."""
         self._known: list[int] = []
-        """The sequences that were stored when the consumers were last notified."""
+        """The sequences of the messages that the stream held when the consumers were last notified of removals."""
 
     def consumers(self) -> list[Consumer]:
         """Return all consumers."""
@@ -60,7 +61,8 @@ class JetStream:
         reply = self.stream.publish(message, has_interest=has_interest)
         if reply == PubAck(message.seq):
             rollup = message.header("Nats-Rollup").lower()
-            if rollup == "all" or (rollup == "sub" and has_interest):  # Consumers see it as a purge (STR-ROL-004).
+            # A rollup affects consumers in the same way as a purge (STR-ROL-004).
+            if rollup == "all" or (rollup == "sub" and has_interest):
                 self.notify_purged(subject if rollup == "sub" else "")
             self._propagate(woken=[c.name for c in self.consumers() if c.config.accepts(subject)])
         return reply
@@ -70,7 +72,7 @@ class JetStream:
         return [message.seq for message in self.stream.messages]
 
     def stream_state(self) -> StreamState:
-        """Return the counters of stream info."""
+        """Return the counters that a STREAM.INFO response reports."""
         return self.stream.state()
 
     def delete_message(self, seq: int) -> ApiError | None:
@@ -88,7 +90,10 @@ class JetStream:
         return reply
 
     def notify_purged(self, pattern: str) -> None:
-        """Move consumers past the purged messages. No other kind of removal moves ``delivered`` (CON-PRG-003)."""
+        """Advance the consumers past the purged messages (CON-PRG-003).
+
+        A purge is the only kind of message removal that changes a consumer's ``delivered`` position.
+        """
         self._notify_removed()
         stream = self.stream
         for consumer in self.consumers():
@@ -130,7 +135,7 @@ class JetStream:
         held = retention.held_for(self.stream, queue.consumer)
         queue.consumer.update(config)
         retention.remove_unneeded(self.stream, self.consumers(), held)  # STR-RET-006
-        self.fire_timers()  # A shorter ack wait may have ended already.
+        self.fire_timers()  # If the update shortened the ack wait, some ack timers may have expired already.
         return None
 
     def delete_consumer(self, name: str) -> ApiError | None:
@@ -145,7 +150,10 @@ class JetStream:
         return None
 
     def reset_consumer(self, name: str, seq: int = 0) -> None:
-        """Restart an existing consumer at ``seq``. The restrictions of CON-RST-002 are not checked."""
+        """Reset an existing consumer to stream sequence ``seq``.
+
+        The model does not check the restrictions that the server places on a consumer reset (CON-RST-002).
+        """
         queue = self.queues[name]
         held = retention.held_for(self.stream, queue.consumer)
         queue.consumer.reset(seq)
@@ -155,7 +163,7 @@ class JetStream:
             queue.consumer.skip_unmatched()
 
     def consumer_info(self, name: str) -> ConsumerInfo | ApiError:
-        """Return the counters of consumer info."""
+        """Return the counters that a CONSUMER.INFO response reports."""
         queue = self.queues.get(name)
         return queue.consumer.info(num_waiting=len(queue.requests)) if queue else CONSUMER_NOT_FOUND
 
@@ -164,7 +172,7 @@ class JetStream:
         return self.send(name, PullRequest(batch, expires, no_wait))
 
     def send(self, name: str, request: PullRequest) -> PullRequest:
-        """Send a pull request that can also have the fields for priority groups."""
+        """Send a ``PullRequest`` object, which can also set the fields for priority groups."""
         queue = self.queues.get(name)
         if queue is None:
             request.status = "503"  # No responders (CON-PUL-016).
@@ -188,11 +196,14 @@ class JetStream:
             self._propagate(woken=[delivery.consumer] if was_full and seqs else [])
 
     def term(self, delivery: Delivery) -> None:
-        """Terminate a delivery (``+TERM``). Apart from an advisory, this is the same as an ack (CON-ACK-008)."""
+        """Terminate a delivery (``+TERM``), which acts like an ack except that a server also sends an advisory.
+
+        The model omits advisories, so it treats ``+TERM`` as an ack (CON-ACK-008).
+        """
         self.ack(delivery)
 
     def nak(self, delivery: Delivery, delay: int = 0) -> None:
-        """Ask for a redelivery (``-NAK``). The server ignores a nak at or below the ack floor (CON-ACK-005)."""
+        """Request a redelivery (``-NAK``). The server ignores a nak at or below the ack floor (CON-ACK-005)."""
         if queue := self.queues.get(delivery.consumer):
             consumer = queue.consumer
             if consumer.ack_floor.consumer_seq < delivery.consumer_seq <= consumer.delivered.consumer_seq + 1:
@@ -200,7 +211,7 @@ class JetStream:
                 self._propagate(woken=[] if delay else [delivery.consumer])
 
     def in_progress(self, delivery: Delivery) -> None:
-        """Ask for more time (``+WPI``)."""
+        """Request more time to process a delivery (``+WPI``)."""
         if queue := self.queues.get(delivery.consumer):
             queue.consumer.in_progress(delivery.stream_seq, self.now)
 
@@ -218,7 +229,7 @@ class JetStream:
             self.fire_timers()
 
     def fire_timers(self) -> None:
-        """Handle every deadline up to ``now``: message expiry first, and then each consumer's timers."""
+        """Fire every timer that is due by ``now``. Messages expire first, and then each consumer's timers fire."""
         self.stream.expire(self.now)
         for queue in self.queues.values():
             self._notify_removed()

@@ -1,4 +1,4 @@
-"""A message, and the number of bytes that it counts for."""
+"""Defines a stream message and the sizes that count towards the stream's limits."""
 
 from __future__ import annotations
 
@@ -28,12 +28,15 @@ class Message:
         return next((value for key, value in self.headers if key == name), "")
 
     def header_block(self) -> bytes:
-        """Return the headers as a client sends them: 12 bytes, plus name + value + 4 bytes for each header."""
+        """Return the encoded header block that a client sends.
+
+        An encoded header block takes 12 bytes, and each header adds the length of its name and its value plus 4 bytes.
+        """
         lines = "".join(f"{name}: {value}\r\n" for name, value in self.headers)
         return f"NATS/1.0\r\n{lines}\r\n".encode() if self.headers else b""
 
     def size(self) -> int:
-        """Return the size that ``max_msg_size`` limits. The subject does not count (STR-CFG-011)."""
+        """Return the size that ``max_msg_size`` limits, which includes headers but not the subject (STR-CFG-011)."""
         return len(self.header_block()) + len(self.payload)
 
     def stored_size(self, storage: Storage) -> int:

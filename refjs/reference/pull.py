@@ -1,10 +1,10 @@
-"""Pull requests: which request receives each message, and when a request ends.
+"""Decides which pull request receives each message, and when a pull request ends.
 
-A client asks for up to ``batch`` messages. The request waits in a queue until it has received them all, and it then
-ends without a status. If it ends earlier, the client receives a status message. Waiting requests take turns, one
-message at a time.
+In a pull request, a client asks for up to ``batch`` messages. A pull request waits in a queue until it has received its
+full batch, and then ends without a status message. If a pull request ends before its batch is full, the client receives
+a status message. The waiting pull requests receive messages in turn, one message at a time.
 
-Pausing and the priority policies are at the end of the file. You can skip them on a first reading.
+The code for consumer pauses and priority policies is at the end of the file, and can be skipped on a first reading.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ class PullRequest:
 
     batch: int = 1
     expires: int = 0
-    """How long the request waits. 0 means forever."""
+    """How long the pull request waits for messages, or 0 to wait indefinitely."""
     no_wait: bool = False
     min_pending: int = 0
     min_ack_pending: int = 0
@@ -28,7 +28,10 @@ class PullRequest:
     id: str = ""
     """The pin ID of the client, under the ``pinned_client`` policy."""
     deadline: int = 0
-    """The time when the request expires, or 0. The queue sets it."""
+    """The time when the pull request expires, or 0 if it never expires.
+
+    ``PullQueue`` sets the deadline when it accepts the request.
+    """
     messages: list[Delivery] = field(default_factory=list)
     status: str = ""
     """The status message that ended the request, if any."""
@@ -43,7 +46,7 @@ class PullRequest:
 
 
 class PullQueue:
-    """The waiting requests of one consumer, in the order of their turns."""
+    """The waiting pull requests of one consumer, in the order in which they will receive messages."""
 
     def __init__(self, consumer: Consumer) -> None:
         self.consumer = consumer
@@ -55,13 +58,16 @@ class PullQueue:
         self.pins_issued = 0
 
     def add(self, request: PullRequest, now: int) -> None:
-        """Queue a request and serve it, or answer it at once with a status."""
+        """Queue a pull request and deliver any available messages, or reject the request with a status message."""
         request.status = self._check_pin(request, now) or self.check(request)
         if not request.status:
             self.join(request, now)
 
     def check(self, request: PullRequest) -> str:
-        """Return the status that rejects a new request, or "" (CON-PUL-003, CON-PUL-007, CON-PUL-011)."""
+        """Return the status that rejects a new pull request, or "" to accept it.
+
+        The checks follow rules CON-PUL-003, CON-PUL-007 and CON-PUL-011.
+        """
         config = self.consumer.config
         available = len(self.consumer.undelivered()) + len(self.consumer.redelivery_queue)
         if 0 < config.max_batch < request.batch:
@@ -73,16 +79,16 @@ class PullQueue:
         return "409 Exceeded MaxWaiting" if len(self.requests) >= config.max_waiting else ""
 
     def join(self, request: PullRequest, now: int) -> None:
-        """Put an accepted request at the back of the queue, and serve the queue."""
+        """Put an accepted pull request at the back of the queue, and deliver any available messages."""
         request.deadline = now + request.expires if request.expires else 0
         self.requests.append(request)
         self.serve(now)
 
     def serve(self, now: int, *, woken: bool = True) -> None:
-        """End expired requests, deliver what can be delivered, and then end the ``no_wait`` requests.
+        """End the expired pull requests, deliver the available messages, and then end the ``no_wait`` requests.
 
-        ``woken`` is false if nothing has happened that makes the server look for messages again. It matters only
-        during a pause (CON-PUL-020) and under a priority policy (CON-DLV-010).
+        ``woken`` is False if nothing has happened that would make the server look for messages again. ``woken`` affects
+        the result only while the consumer is paused (CON-PUL-020) or has a priority policy (CON-DLV-010).
         """
         expired = [request for request in self.requests if 0 < request.deadline <= now]
         for request in expired:
@@ -94,16 +100,17 @@ class PullQueue:
             resumed, self.paused_until = self.paused_until > 0, 0
             self._deliver(now, woken=woken or resumed or pin_expired or bool(expired))
 
-        # A no_wait request does wait if max_ack_pending or the replay pace is what blocks it (CON-PUL-008).
+        # A no_wait request keeps waiting if delivery is blocked by max_ack_pending or by the replay policy
+        # (CON-PUL-008).
         needs_acks = self.consumer.is_full() and not expired and not (woken and self.paused_until)
         blocked = needs_acks or self.consumer.replay_wait_until > now
         for request in list(self.requests):
-            # With both no_wait and expires, a request waits for its first message.
+            # A pull request that has both no_wait and expires waits until its first message arrives.
             if request.no_wait and not blocked and (request.messages or not request.expires):
                 self.end(request, "404 No Messages")
 
     def _deliver(self, now: int, *, woken: bool) -> None:
-        """Hand out messages one at a time, round-robin (CON-PUL-012)."""
+        """Deliver messages one at a time to the waiting pull requests, in round-robin order (CON-PUL-012)."""
         consumer = self.consumer
         while self.requests and (seq := consumer.next_to_deliver(now)) is not None:
             request = self._choose(now, is_redelivery=seq in consumer.ack_pending)
@@ -116,9 +123,10 @@ class PullQueue:
             self._move_to_back(request)
 
     def _move_to_back(self, served: PullRequest) -> None:
-        """Move the request that was served behind the others, or drop it if its batch is full (CON-PUL-005).
+        """Move a pull request that received a message to the back of the queue, or remove it if its batch is full.
 
-        The requests that a priority policy skipped also move back, except under ``prioritized`` (CON-PRI-008).
+        Rule CON-PUL-005 describes this rotation of the queue. Pull requests that the priority policy skipped also move
+        to the back, unless the policy is ``prioritized`` (CON-PRI-008).
         """
         index = self.requests.index(served)
         skipped, rest = self.requests[:index], self.requests[index + 1 :]
@@ -127,12 +135,12 @@ class PullQueue:
             self.requests.append(served)
 
     def end(self, request: PullRequest, status: str) -> None:
-        """Remove a request from the queue, and send it a status."""
+        """Remove a pull request from the queue, and send a status message to its client."""
         self.requests.remove(request)
         request.status = status
 
     def deadlines(self) -> list[int]:
-        """Return the times at which the consumer acts without any input. Zeros and past times mean nothing."""
+        """Return the times at which the consumer's timers fire. The caller must ignore zeros and past times."""
         times = [*self.consumer.timers().values(), *(request.deadline for request in self.requests)]
         return [*times, self.consumer.replay_wait_until, self.paused_until, self.pin_deadline if self.pin_id else 0]
 
@@ -145,17 +153,24 @@ class PullQueue:
     # -- pausing and priority groups ----------------------------------------------------------------------------
 
     def pause(self, until: int, now: int) -> None:
-        """Deliver nothing before ``until``, or resume if it is 0. Timers keep running (CON-PAU-002)."""
+        """Pause delivery until the time ``until``, or resume delivery if ``until`` is 0.
+
+        The consumer's timers keep running while the consumer is paused (CON-PAU-002).
+        """
         self.paused_until = until
         self.serve(now, woken=False)
 
     def unpin(self, now: int) -> None:
-        """Release the pinned client, so that the next request without an ID is pinned (CON-PRI-004)."""
+        """Unpin the pinned client, so that the next pull request without a pin ID is pinned (CON-PRI-004)."""
         self.pin_id = ""
         self.serve(now)
 
     def _check_pin(self, request: PullRequest, now: int) -> str:
-        """Renew the pin if the request has its ID. Reject a request that has another ID (CON-PRI-003)."""
+        """Check the pin ID of a pull request, and return an error status or "" (CON-PRI-003).
+
+        A pull request with the current pin ID extends the pin's timeout. A pull request with a different pin ID is
+        rejected.
+        """
         if self.pin_id and request.id:
             if request.id != self.pin_id:
                 return "423 Nats-Pin-Id mismatch"
@@ -176,13 +191,20 @@ class PullQueue:
                 return self._choose_pinned(now)
 
     def _overflows(self, request: PullRequest, backlog: int) -> bool:
-        """Return whether the request has no threshold, or the consumer has reached one of its thresholds."""
+        """Return whether a pull request may receive messages under the ``overflow`` priority policy.
+
+        A pull request is eligible if it sets neither ``min_pending`` nor ``min_ack_pending``, or if the consumer has
+        reached one of those thresholds.
+        """
         if not request.min_pending and not request.min_ack_pending:
             return True
         return 0 < request.min_pending <= backlog or 0 < request.min_ack_pending <= len(self.consumer.ack_pending)
 
     def _choose_pinned(self, now: int) -> PullRequest | None:
-        """Return the pinned client's first request. If no client is pinned, pin the first request without an ID."""
+        """Return the pinned client's first pull request.
+
+        If no client is pinned, the client of the first pull request without a pin ID becomes the pinned client.
+        """
         for request in list(self.requests):
             if request.id == self.pin_id:
                 if not self.pin_id:

@@ -1,11 +1,13 @@
-"""Retention: the effect that consumers have on the messages in a stream.
+"""Implements the retention policies, which determine how consumers affect the messages in a stream.
 
-- ``limits``: consumers have no effect. An acknowledged message stays in the stream.
-- ``workqueue``: each subject has at most one consumer. A message stays until that consumer acknowledges it.
-- ``interest``: a message stays only while some consumer needs it.
+- With ``limits`` retention, consumers have no effect on the stream, so an acknowledged message stays in the stream.
+- With ``workqueue`` retention, each subject has at most one consumer, and a message stays until that consumer
+  acknowledges it.
+- With ``interest`` retention, a message stays only until every consumer with a matching filter has acknowledged it.
 
-The stream's limits apply under all three policies, and they can remove unacknowledged messages (STR-RET-008). An
-exhausted message is not acknowledged, so ``max_deliver`` never removes a message from the stream (STR-RET-004).
+The stream's limits apply under all three retention policies, and can remove unacknowledged messages (STR-RET-008). A
+message that reaches ``max_deliver`` does not count as acknowledged, so ``max_deliver`` never removes a message from the
+stream (STR-RET-004).
 """
 
 from __future__ import annotations
@@ -24,7 +26,7 @@ def has_interest(stream: Stream, consumers: list[Consumer], subject: str) -> boo
 
 
 def remove_unneeded(stream: Stream, consumers: list[Consumer], candidates: list[Message]) -> None:
-    """Remove each candidate that no consumer needs."""
+    """Remove from the stream each message in ``candidates`` that no consumer still needs."""
     stream.remove([message for message in candidates if not any(consumer.needs(message) for consumer in consumers)])
 
 
@@ -35,26 +37,31 @@ def after_ack(stream: Stream, consumers: list[Consumer], seqs: list[int]) -> Non
 
 
 def held_for(stream: Stream, consumer: Consumer) -> list[Message]:
-    """Return the messages that an interest stream must reconsider if the consumer's filter or position changes."""
+    """Return the messages that an interest stream keeps for this consumer.
+
+    If the consumer's filter or position changes, the stream must check again whether each returned message is still
+    needed.
+    """
     return [message for message in stream.messages if stream.config.retention == "interest" and consumer.needs(message)]
 
 
 def after_consumer_deleted(stream: Stream, remaining: list[Consumer]) -> None:
-    """Remove what no remaining consumer of an interest stream needs (STR-RET-006).
+    """After a consumer is deleted, remove the messages that no other consumer of an interest stream needs.
 
-    A work queue keeps its messages for the next consumer (STR-RET-003).
+    Rule STR-RET-006 describes this cleanup of an interest stream. A work-queue stream keeps the messages of a deleted
+    consumer for the next consumer (STR-RET-003).
     """
     if stream.config.retention == "interest":
         remove_unneeded(stream, remaining, stream.messages)
-        if not remaining:  # Deleting the last consumer counts as a purge.
+        if not remaining:  # Deleting the last consumer of an interest stream has the same effect as a purge.
             stream.is_new = False
 
 
 def after_switch_to_interest(stream: Stream, consumers: list[Consumer]) -> None:
     """Remove the messages that all matching consumers have acknowledged (STR-UPD-008).
 
-    A stream without consumers loses every message. Otherwise, a message that matches no consumer's filter stays until
-    a consumer is deleted.
+    If a stream has no consumers when it switches to interest retention, all of its messages are removed. If the stream
+    has consumers, a message that matches no consumer's filter stays until a consumer is deleted.
     """
     candidates = [m for m in stream.messages if not consumers or has_interest(stream, consumers, m.subject)]
     remove_unneeded(stream, consumers, candidates)

@@ -1,9 +1,10 @@
-"""A stream: a list of messages in sequence order.
+"""Models a stream as a list of messages in sequence order.
 
-A publish passes a series of checks, takes the next sequence, and is appended to the list. Messages leave the list
-because of a limit, a rollup, their age, a purge, a delete request or the retention policy. A sequence is never reused.
+A published message passes a series of checks, gets the next sequence number, and is appended to the list. A message can
+be removed by a stream limit, a rollup, expiry, a purge, a delete request or the retention policy. A stream never reuses
+a sequence number.
 
-This module knows nothing about consumers. ``jetstream`` notifies them when messages are removed.
+This module does not depend on consumers. The ``jetstream`` module notifies the consumers when messages are removed.
 """
 
 from __future__ import annotations
@@ -19,7 +20,7 @@ from refjs.reference.subjects import matches
 
 @dataclass(frozen=True)
 class PubAck:
-    """The reply to an accepted publish. For a duplicate, ``seq`` is the sequence of the original (STR-PUB-002)."""
+    """The reply to an accepted publish. For a duplicate, ``seq`` identifies the original message (STR-PUB-002)."""
 
     seq: int
     duplicate: bool = False
@@ -43,18 +44,26 @@ class Stream:
         self.config = config
         self.messages: list[Message] = []
         self.last_seq = max(config.first_seq - 1, 0)
-        """The last sequence that was assigned. Removing that message does not lower it (STR-MDEL-004)."""
+        """The last sequence number that the stream assigned.
+
+        Removing the last message does not lower ``last_seq`` (STR-MDEL-004).
+        """
         self.is_new = config.first_seq == 0
         """A new stream reports ``first_seq`` 0 until its first publish or purge."""
         self.last_msg_id = ""
         self.recent: list[Message] = []
-        """The accepted messages that have an ID and are inside the duplicate window, even if they were removed."""
+        """The accepted messages that have a ``Nats-Msg-Id`` and are inside the duplicate window, including messages
+        that were later removed.
+        """
 
     # -- reading ------------------------------------------------------------------------------------------------
 
     @property
     def first_seq(self) -> int:
-        """The oldest stored sequence. For an empty stream it is the next sequence (STR-LIM-011, STR-PRG-003)."""
+        """The sequence of the oldest stored message (STR-LIM-011, STR-PRG-003).
+
+        For a stream that has become empty, ``first_seq`` is the sequence that the next message will get.
+        """
         if self.messages:
             return self.messages[0].seq
         return 0 if self.is_new else self.last_seq + 1
@@ -78,9 +87,9 @@ class Stream:
     def publish(self, message: Message, *, has_interest: bool = True) -> PubAck | ApiError:
         """Store ``message``, whose ``seq`` must be the next sequence, or return the reason for rejecting it.
 
-        The order of the steps matters, because the publisher sees only the first failure (STR-PUB-007). A rejected
-        message or a duplicate does not use up a sequence (STR-SEQ-001). ``has_interest`` is false if the stream has
-        interest retention and no consumer's filter matches the subject.
+        The order of the publish checks matters, because the publisher receives only the error from the first check that
+        fails (STR-PUB-007). A rejected message or a duplicate does not use up a sequence number (STR-SEQ-001).
+        ``has_interest`` is false if the stream has interest retention and no consumer's filter matches the subject.
         """
         self._forget_old_ids(message.timestamp)
         if error := self._check_message(message) or self.check_expected_sequences(message):
@@ -90,7 +99,9 @@ class Stream:
         if error := self._check_last_msg_id(message) or self._check_rollup(message):
             return error
 
-        if not has_interest:  # The publish succeeds and uses a sequence, but nothing is stored (STR-SEQ-002).
+        # If no consumer has interest, the publish succeeds and uses up a sequence number, but the message is not stored
+        # (STR-SEQ-002).
+        if not has_interest:
             self._take_sequence(message)
             if message.header("Nats-Rollup").lower() == "all":  # STR-ROL-005
                 self.remove(self.messages)
@@ -102,7 +113,8 @@ class Stream:
             return error
         self._take_sequence(message)
         self.messages = [*self.messages, message]
-        self.enforce_subject_limit(message.subject)  # This limit is applied first (STR-LIM-008).
+        # The per-subject limit is applied before the stream-wide limits (STR-LIM-008).
+        self.enforce_subject_limit(message.subject)
         self.enforce_stream_limits()
         self.roll_up(message)
         return PubAck(message.seq)
@@ -122,8 +134,9 @@ class Stream:
     def check_expected_sequences(self, message: Message) -> ApiError | None:
         """Check the headers for optimistic concurrency control (STR-EXP-002 to STR-EXP-005).
 
-        The subject header is compared with the newest message that is still stored on the subject. The stream header
-        is compared with ``last_seq``, whether or not that message is still stored.
+        ``Nats-Expected-Last-Subject-Sequence`` is compared with the sequence of the newest message that is still stored
+        on the subject. ``Nats-Expected-Last-Sequence`` is compared with the stream's ``last_seq``, even if the message
+        with that sequence has been removed.
         """
         other_subject = message.header("Nats-Expected-Last-Subject-Sequence-Subject")
         if expected := message.header("Nats-Expected-Last-Subject-Sequence"):
@@ -138,12 +151,18 @@ class Stream:
         return None
 
     def last_seq_on(self, pattern: str) -> int:
-        """Return the newest stored sequence that matches, or 0. ``>`` looks only at ``last_seq`` (STR-MGET-004)."""
+        """Return the sequence of the newest stored message whose subject matches ``pattern``, or 0.
+
+        For the pattern ``>``, the result is 0 if the message at ``last_seq`` has been removed (STR-MGET-004).
+        """
         newest = max((message.seq for message in self.matching(pattern)), default=0)
         return 0 if pattern == ">" and newest != self.last_seq else newest
 
     def _check_last_msg_id(self, message: Message) -> ApiError | None:
-        """Compare with the ID of the last accepted message, which is "" if that message had none (STR-EXP-006)."""
+        """Compare the ``Nats-Expected-Last-Msg-Id`` header with the ID of the last accepted message.
+
+        If the last accepted message had no ``Nats-Msg-Id``, its ID counts as an empty string (STR-EXP-006).
+        """
         if message.header("Nats-Expected-Last-Msg-Id") not in ("", self.last_msg_id):
             return ApiError(10070, f"wrong last msg ID: {self.last_msg_id}")
         return None
@@ -159,16 +178,20 @@ class Stream:
     # -- deduplication ------------------------------------------------------------------------------------------
 
     def find_duplicate(self, msg_id: str, now: int) -> int:
-        """Return the sequence of the message that was accepted with this ID inside the window, or 0.
+        """Return the sequence of the message that was accepted with this ID inside the duplicate window, or 0.
 
-        Only the ID is compared (STR-DUP-001). A duplicate does not extend the window (STR-DUP-002). Removing the
-        original message does not free its ID (STR-PRG-009).
+        Deduplication compares only the ``Nats-Msg-Id``, not the subject or the payload (STR-DUP-001). Publishing a
+        duplicate does not extend the duplicate window for its ID (STR-DUP-002). An ID still counts as a duplicate after
+        the original message is removed from the stream (STR-PRG-009).
         """
         inside = [message for message in self.recent if now - message.timestamp < self.config.window()]
         return next((message.seq for message in inside if message.header("Nats-Msg-Id") == msg_id), 0)
 
     def _forget_old_ids(self, now: int) -> None:
-        """Drop the IDs that have left the window. A longer window does not bring them back (STR-DUP-006)."""
+        """Forget the message IDs that are older than the duplicate window.
+
+        Increasing the duplicate window later does not restore forgotten message IDs (STR-DUP-006).
+        """
         self.recent = [message for message in self.recent if now - message.timestamp < self.config.window()]
 
     # -- rollups ------------------------------------------------------------------------------------------------
@@ -183,7 +206,11 @@ class Stream:
         return None
 
     def roll_up(self, message: Message) -> None:
-        """Remove the earlier messages of the subject ("sub") or of the whole stream ("all") (STR-ROL-001)."""
+        """Apply a ``Nats-Rollup`` header by removing earlier messages (STR-ROL-001).
+
+        A rollup of "sub" removes the earlier messages on the same subject, and a rollup of "all" removes all earlier
+        messages in the stream.
+        """
         if rollup := message.header("Nats-Rollup").lower():
             scope = self.matching(message.subject if rollup == "sub" else ">")
             self.remove([earlier for earlier in scope if earlier.seq < message.seq])
@@ -193,8 +220,9 @@ class Stream:
     def check_discard_new(self, message: Message) -> ApiError | None:
         """Reject a message that does not fit into a stream with ``discard="new"`` (STR-LIM-004 to STR-LIM-007).
 
-        If the subject is at ``max_msgs_per_subject``, the message replaces the subject's oldest message. It then
-        passes ``max_msgs``. It also passes ``max_bytes`` if it is no larger than the message that it replaces.
+        If a subject has reached ``max_msgs_per_subject``, a new message replaces the subject's oldest message. A
+        message that replaces an older message is accepted even if the stream has reached ``max_msgs``. A message that
+        replaces an older message is also exempt from ``max_bytes`` if it is no larger than the older message.
         """
         config = self.config
         if config.discard != "new":
@@ -212,14 +240,16 @@ class Stream:
         return None
 
     def enforce_subject_limit(self, subject: str) -> None:
-        """Keep only the newest ``max_msgs_per_subject`` messages, under either discard policy (STR-LIM-003)."""
+        """Keep only a subject's newest ``max_msgs_per_subject`` messages, with any discard policy (STR-LIM-003)."""
         if self.config.max_msgs_per_subject > 0:
             self.remove(self.matching(subject)[: -self.config.max_msgs_per_subject])
 
     def enforce_stream_limits(self) -> None:
-        """With ``discard="old"``, remove the oldest messages until the stream fits (STR-LIM-001, STR-LIM-002).
+        """With ``discard="old"``, remove the oldest messages until the stream is within its limits.
 
-        A message that is larger than ``max_bytes`` therefore removes every message, including itself (STR-SEQ-003).
+        Rules STR-LIM-001 and STR-LIM-002 describe the ``max_msgs`` and ``max_bytes`` limits. With ``discard="old"``,
+        publishing a message that is larger than ``max_bytes`` empties the stream, and the new message is removed too
+        (STR-SEQ-003).
         """
         config = self.config
         if config.discard == "old":
@@ -243,8 +273,9 @@ class Stream:
     def update(self, config: StreamConfig, now: int) -> int:
         """Apply new settings to the stored messages, and return the number of messages removed (STR-UPD-007).
 
-        The per-subject limit comes second here, although it comes first in a publish. With ``discard="new"``, a
-        stream can remain above a lowered ``max_msgs`` or ``max_bytes``.
+        A stream update applies the per-subject limit after the stream-wide limits, whereas a publish applies the
+        per-subject limit first. With ``discard="new"``, a stream can remain above a lowered ``max_msgs`` or
+        ``max_bytes``.
         """
         self._forget_old_ids(now)
         count, self.config = len(self.messages), config
@@ -259,7 +290,8 @@ class Stream:
     def purge(self, subject: str = "", seq: int = 0, keep: int = 0) -> int | ApiError:
         """Remove the messages that match ``subject``, and return their number (STR-PRG-001 to STR-PRG-008).
 
-        ``seq`` spares that sequence and all later ones. ``keep`` spares the newest matching messages.
+        If ``seq`` is given, the purge keeps the message with that sequence and all later messages. If ``keep`` is
+        given, the purge keeps that number of the newest matching messages.
         """
         if seq and keep:
             return ApiError(10003, "bad request")
@@ -269,12 +301,16 @@ class Stream:
             return ApiError(10110, "stream purge not permitted")
         selected = [message for message in self.matching(subject or ">") if not seq or message.seq < seq]
         if subject in ("", ">") and not keep and seq != 1:
-            # An unfiltered purge beyond the end makes ``seq`` the next sequence (STR-PRG-005).
+            # If an unfiltered purge has a ``seq`` beyond the end of the stream, the next message gets that sequence
+            # (STR-PRG-005).
             self.last_seq, self.is_new = max(self.last_seq, seq - 1), False
         return self.remove(selected[:-keep] if keep else selected)
 
     def delete(self, seq: int) -> ApiError | None:
-        """Remove one message (STR-MDEL-001 to STR-MDEL-004). The error for a missing one depends on the storage."""
+        """Remove one message (STR-MDEL-001 to STR-MDEL-004).
+
+        If the message does not exist, the returned error depends on the stream's storage type.
+        """
         if self.config.sealed:
             return SEALED
         if self.config.deny_delete:

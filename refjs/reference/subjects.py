@@ -10,7 +10,8 @@ from __future__ import annotations
 def matches(pattern: str, subject: str) -> bool:
     """Return whether ``pattern`` matches ``subject``.
 
-    ``subject`` may be a pattern too. The result is then whether ``pattern`` matches everything that it matches.
+    If ``subject`` contains wildcards too, the result is whether ``pattern`` matches every subject that ``subject``
+    matches.
     """
     outer, inner = pattern.split("."), subject.split(".")
     for wanted, token in zip(outer, inner, strict=False):

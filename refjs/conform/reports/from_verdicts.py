@@ -189,7 +189,7 @@ def cause_of(deviation: Deviation) -> tuple[str, ...]:
 
 
 def _merged(found: Sequence[_Found], tried: Mapping[str, int]) -> Deviation:
-    """Merge a group of failures into one deviation, based on the shortest vector and the most likely rules."""
+    """Merge a group of failures into one deviation, citing the shortest vector and the likeliest violated rules."""
     shortest = min(found, key=lambda each: len(each.outcome.entry.vector.steps))
     chosen = shortest.deviation
     vectors = {id(each.outcome): each.outcome for each in found}

@@ -1,10 +1,11 @@
 """Generates random consumer traces, which test message delivery and acknowledgement.
 
-Each trace is determined by a seed and a trace number. The steps come in bursts, and ack waits, pins, pauses and pull
-requests expire in the gaps between bursts. Steps occur at multiples of ``_PACE``. Each kind of duration has a different
-offset from those multiples, so that a timer never fires at the same time as a step or another timer.
+Each trace is determined by a seed and a trace number. The steps of a trace come in bursts, and ack waits, pins, pauses
+and pull requests expire in the gaps between the bursts. Steps are scheduled at multiples of ``_PACE`` milliseconds.
+Each kind of timeout has a different offset from the step times, so that a timer never fires at the same time as a step
+or another timer.
 
-The traces avoid the known bugs of nats-server 2.15.1, which docs/divergences.md describes.
+The generated traces avoid the known bugs of nats-server 2.15.1, which docs/divergences.md describes.
 """
 
 from __future__ import annotations
@@ -29,7 +30,9 @@ _FAR: Final = 3600 * 1000
 _KEPT: Final = ("filter_subject", "filter_subjects", "ack_wait", "backoff")
 """Consumer fields that updates must not change, because the effect would depend on the server's timing."""
 _GROUPED: Final = ("priority_policy", "priority_groups", "priority_timeout")
-"""Fields that must not change while overflow pull requests wait, as nats-server does not re-evaluate the requests."""
+"""The consumer fields that updates must not change while pull requests wait under the overflow policy. nats-server does
+not re-evaluate waiting pull requests after a consumer update.
+"""
 
 
 def _ms(*times: int) -> Sequence[Json]:
@@ -90,9 +93,12 @@ class ConsumerDraft(Draft):
         """The fields that no consumer update may change."""
         self.consumers: dict[str, Object] = {}
         self.kept: dict[str, Object] = {}
-        """The original values of each consumer's frozen configuration fields."""
+        """For each consumer, the original values of the configuration fields that updates must not change."""
         self.asked: list[tuple[str, Object]] = []
-        """Every consumer name and configuration that the trace has sent, as the server may have rejected an update."""
+        """Every consumer name and configuration that the trace has sent.
+
+        Old configurations are kept because the server may have rejected a later update.
+        """
         self.restarted: set[str] = set()
         """The names of the consumers that have been reset."""
         self.grouped: set[str] = set()
@@ -109,7 +115,7 @@ class ConsumerDraft(Draft):
         return self.chance.choice(list(self.consumers) or _NAMES)
 
     def may_have(self, name: str, key: str, value: Json = None) -> bool:
-        """Return whether the consumer's configuration may contain ``key``, with ``value`` if one is given."""
+        """Return whether any configuration sent for the consumer contains ``key``, with ``value`` if given."""
         return any(
             name == each and key in config and (value is None or config[key] == value) for each, config in self.asked
         )
@@ -138,8 +144,11 @@ def _remove(draft: ConsumerDraft) -> None:
         return
     if draft.happens(0.6):
         draft.ask("STREAM.MSG.DELETE.%S", {"seq": draft.chance.randint(1, 6)}, "remove")
-    elif not any("max_ack_pending" in config for _, config in draft.asked):  # A purge does not wake waiting pulls.
-        draft.ask("STREAM.PURGE.%S", kind="purge")  # A partial purge moves ack floors unpredictably.
+    # Do not purge if a consumer has max_ack_pending, because a purge does not wake the pull requests that the limit
+    # blocks.
+    elif not any("max_ack_pending" in config for _, config in draft.asked):
+        # Purge the whole stream, because a partial purge moves ack floors unpredictably.
+        draft.ask("STREAM.PURGE.%S", kind="purge")
 
 
 def _stream_info(draft: ConsumerDraft) -> None:
@@ -223,7 +232,9 @@ def put_consumer(draft: ConsumerDraft, name: str) -> None:
         draft.pinned.add(name)
     kept = draft.kept.setdefault(name, {key: config[key] for key in draft.frozen if key in config})
     config = {**{key: value for key, value in config.items() if key not in draft.frozen and key not in kept}, **kept}
-    if _loses(config):  # Check again, because the frozen fields have been restored.
+    # Check for the nats-server bug again, because restoring the original field values may have changed the
+    # configuration.
+    if _loses(config):
         config["deliver_policy"] = "all"
         config.pop("opt_start_time", None)
     draft.asked.append((name, config))
@@ -249,7 +260,8 @@ def delete_consumer(draft: ConsumerDraft) -> None:
     """Delete a random consumer."""
     name = draft.consumer()
     if draft.paused.get(name, -1) >= draft.now or name in draft.pinned:
-        return  # nats-server would send a resume or unpin advisory for the deleted consumer.
+        # Skip the deletion, because nats-server would later send a resume or unpin advisory for the deleted consumer.
+        return
     draft.ask(f"CONSUMER.DELETE.%S.{name}", kind="drop")
 
 
@@ -262,7 +274,9 @@ def _reset(draft: ConsumerDraft) -> None:
     body: Json = draft.chance.choice((None, None, {"seq": draft.chance.randint(1, draft.published + 1)}))
     name = draft.consumer()
     if body is None and name in draft.restarted and (draft.removes or draft.retention != "limits"):
-        body = {"seq": 1}  # Otherwise the start could depend on messages removed before the previous reset.
+        # Reset to an explicit sequence, because the default position could depend on messages that were removed before
+        # the previous reset.
+        body = {"seq": 1}
     if name in draft.consumers and not draft.may_have(name, "deliver_policy", "last_per_subject"):
         draft.restarted.add(name)
         draft.ask(f"CONSUMER.RESET.%S.{name}", body, "reset")
@@ -299,7 +313,9 @@ def pull(draft: ConsumerDraft) -> None:
     if loses:  # nats-server can skip a message that is too large for the request (CON-POS-006).
         body.pop("max_bytes", None)
     lane = draft.ask(f"CONSUMER.MSG.NEXT.%S.{name}", None if text is not None else body, "pull", text=text or "")
-    if not loses and name not in draft.pinned:  # Cancelling a pull could lose a message or pin a departed client.
+    # Some pull requests must not be cancelled, because nats-server could lose a message or pin a client that has
+    # unsubscribed.
+    if not loses and name not in draft.pinned:
         draft.pulls.append(lane)
 
 
@@ -309,7 +325,9 @@ def ack(draft: ConsumerDraft) -> None:
     confirmed = text.startswith("+NXT") or draft.happens(0.5)
     nth = draft.chance.randint(-3, 2)
     if name in draft.restarted and draft.may_have(name, "ack_policy", "all"):
-        return  # An ack from before the reset would also cover messages that have not been redelivered yet.
+        # With ack policy "all", acknowledging a delivery from before a reset would also acknowledge messages that have
+        # not been redelivered yet.
+        return
     draft.ack(f"%S.{name}", nth, text, confirmed=confirmed)
 
 
@@ -321,7 +339,8 @@ def subscribe(draft: ConsumerDraft) -> None:
     name = draft.chance.choice(names)
     queue = "g" if "deliver_group" in draft.consumers[name] and name not in draft.grouped else ""
     if queue:
-        draft.grouped.add(name)  # Allow only one member, because a queue group picks its receiver at random.
+        # Allow only one subscriber in the queue group, because the server picks a group member at random.
+        draft.grouped.add(name)
     draft.pushes.append(draft.subscribe(f"%d.{name}", queue))
 
 
@@ -364,7 +383,10 @@ _WEIGHTS: Final[dict[Callable[[ConsumerDraft], None], int]] = {
 
 
 def consumer_trace(seed: int, number: int) -> Trace:
-    """Generate trace ``number`` of ``seed``, which uses one stream and up to two consumers for about 2 s."""
+    """Generate the random trace with this seed and number. The trace uses one stream and up to two consumers.
+
+    Playing the trace takes about 2 s.
+    """
     draft = ConsumerDraft(seed, number)
     _create_stream(draft)
     draft.subscribe("$JS.EVENT.ADVISORY.CONSUMER.*.%S.*", lane="any advisory")

@@ -1,7 +1,7 @@
-"""Defines ``Draft``, the trace builder with a seeded random generator that all random traces use.
+"""Defines ``Draft``, a trace builder with a seeded random number generator, which builds all random traces.
 
-A random trace depends only on a seed and a trace number. Changing the order or the number of random choices changes the
-simulator's results and ``families/recorded.txt``.
+A random trace depends only on a seed and a trace number. If a trace generator changes the order or the number of its
+random choices, the simulator's results change and ``families/recorded.txt`` becomes outdated.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ Choices: TypeAlias = Mapping[str, Sequence[Json]]
 
 
 class Draft(TraceBuilder):
-    """The state of the generator while it builds trace ``number`` of ``seed``."""
+    """The state of the generator while it builds the random trace with the given seed and number."""
 
     def __init__(self, seed: int, number: int, pace: int, settle: int) -> None:
         super().__init__(pace, settle)
@@ -29,7 +29,9 @@ class Draft(TraceBuilder):
         self.streams: Sequence[str] = ("%S", "%S", "%S", "%T")
         """The stream names that requests choose from. A repeated name is chosen more often."""
         self.gone: dict[str, None] = {}
-        """Streams that were deleted or removed as a source, whose state nats-server may keep (docs/divergences.md)."""
+        """The streams that the trace has deleted or removed from a list of sources. nats-server may keep stale state
+        for a deleted stream or a removed source (docs/divergences.md).
+        """
         self.configs: dict[str, Object] = {}
         """The configuration of each stream."""
 
@@ -53,7 +55,7 @@ class Draft(TraceBuilder):
         return self.chance.random() < probability
 
     def often(self) -> bool:
-        """Return True nine times out of ten. Generators use this method to keep most requests valid."""
+        """Return True nine times out of ten. Trace generators use this method to keep most requests valid."""
         return self.happens(0.9)
 
     def rarely(self) -> bool:

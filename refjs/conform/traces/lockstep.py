@@ -1,8 +1,8 @@
 """Plays a trace in lockstep, sending each step only after the responses to the previous step have arrived.
 
-refjs plays the trace first, which determines how many messages to wait for after each step. The result is therefore
-independent of machine load, and the trace runs as fast as the server responds. If a step expects no response, the
-player waits for a short fixed time.
+The trace is first played on refjs, to find out how many messages to wait for after each step. Waiting for responses
+makes the result independent of machine load, and lets the trace run as fast as the server responds. After a step that
+expects no response, the client waits for a short fixed time.
 """
 
 from __future__ import annotations
@@ -25,10 +25,10 @@ _POLL: Final = 8 * MILLISECOND
 
 @final
 class Pace(Performer):
-    """Plays one trace in lockstep.
+    """Plays one trace, sending each step only after the responses to the previous step have arrived.
 
-    The player waits up to ``timeout`` for each response in ``expected``. The player waits for ``silence`` after a step
-    that expects no response.
+    The client waits up to ``timeout`` for each response in ``expected``. After a step that expects no response, the
+    client waits for the duration ``silence``.
     """
 
     def __init__(self, trace: Trace, prefix: str, expected: Observations, silence: Nanos, timeout: Nanos) -> None:
@@ -38,18 +38,18 @@ class Pace(Performer):
         self._expected = expected
         self._times = {lane: _times_of(heard) for lane, heard in expected.items()}
         self._missed: set[str] = set()
-        """The lanes on which an expected message did not arrive in time."""
+        """The names of the requests and subscriptions for which an expected message did not arrive in time."""
         self._silence = silence
         self._longest = timeout
         self._next = 0
         self._awaited: dict[str, int] = {}
         self._since: Nanos = 0
         self._asks = ""
-        """The lane whose request is repeated until the server's response matches the response of refjs."""
+        """The name of the request that is being repeated until the server's response matches the response of refjs."""
         self._rests: bool | None = None
         self._asked: Nanos = 0
         self._gap = _POLL
-        """The delay before the request is repeated. The delay doubles after each attempt."""
+        """The delay before a polling request is repeated. The delay doubles after each attempt."""
         self._timeout = timeout
 
     def turn(self, now: Nanos) -> bytes:
@@ -71,7 +71,10 @@ class Pace(Performer):
         return bool(self._lagging_lanes()) or (bool(self._asks) and not self._is_at_rest())
 
     def _is_at_rest(self) -> bool:
-        """Return whether the latest polled response matches refjs. Each response is compared only once."""
+        """Return whether the response to the latest polling request matches the response of refjs.
+
+        The result is cached, so each response is compared only once.
+        """
         if self._rests is None and self.player.recording.lanes[self._asks]:
             self._rests = agrees(self.player.recording, self._asks, self._expected.get(self._asks, ()))
         return self._rests is True
@@ -88,8 +91,9 @@ class Pace(Performer):
     def _go_on(self, now: Nanos) -> bytes:
         """Return the bytes that the next step sends.
 
-        A timeout already proves a difference, so the player stops waiting on a lane that has timed out. After a polling
-        request has timed out, later polling requests get only a short timeout.
+        A missing message already proves that the server differs from refjs. After a timeout on a request or
+        subscription, later steps therefore do not wait for its messages. After a polling request has timed out, later
+        polling requests get only a short timeout.
         """
         if self._asks and self._is_waiting():
             self._timeout = max(self._silence, _POLL)
@@ -107,13 +111,17 @@ class Pace(Performer):
         return self.player.act(now)
 
     def _answers_to(self, location: int) -> dict[str, int]:
-        """Return the message count to wait for on each lane where refjs received messages after this step."""
+        """Return how many messages each request or subscription must have received by the end of a step.
+
+        ``location`` is the index of the step. The result includes only the requests and subscriptions to which refjs
+        sent messages during that step.
+        """
         start, end = self._starts[location], self._starts[location + 1]
         counts = {lane: bisect_left(times, end) for lane, times in self._times.items() if lane not in self._missed}
         return {lane: count for lane, count in counts.items() if count > bisect_left(self._times[lane], start)}
 
     def _lagging_lanes(self) -> set[str]:
-        """Return the lanes that have received fewer messages than expected."""
+        """Return the names of the requests and subscriptions that have received fewer messages than expected."""
         lanes = self.player.recording.lanes
         return {lane for lane, count in self._awaited.items() if len(lanes.get(lane, ())) < count}
 

@@ -1,7 +1,8 @@
 """Generates random traces in which stream limits, expiry, purges and updates interact with message delivery.
 
-The actions come from the stream and consumer generators. These traces use no priority groups, pauses or resets, so a
-cluster must respond to them like a standalone server even if its leader changes.
+The actions are taken from the generators of stream traces and consumer traces. Mixed traces use no priority groups,
+consumer pauses or consumer resets. A cluster must therefore respond to a mixed trace exactly like a standalone server,
+even if the leader changes.
 """
 
 from __future__ import annotations
@@ -33,7 +34,10 @@ _REMOVE_ANYWHERE: Final = ("max_msgs_per_subject", "discard_new_per_subject", "N
 
 @final
 class _MixedDraft(ConsumerDraft):
-    """A draft that restricts message removal, to avoid nats-server's consumer bugs (docs/divergences.md)."""
+    """A trace builder that restricts how messages are removed, to avoid known consumer bugs in nats-server.
+
+    docs/divergences.md describes the nats-server bugs that this class avoids.
+    """
 
     def __init__(self, seed: int, number: int) -> None:
         super().__init__(seed, number)
@@ -42,7 +46,7 @@ class _MixedDraft(ConsumerDraft):
         self.trims = self.removes or self.happens(0.5)
 
     def allowed(self, choices: Choices) -> Choices:
-        """Return ``choices`` without the fields that remove messages in a way that this trace avoids."""
+        """Return ``choices`` without the settings and headers that would remove messages this trace must keep."""
         avoided = (*(() if self.trims else _REMOVE_OLDEST), *(() if self.removes else _REMOVE_ANYWHERE))
         return {name: values for name, values in choices.items() if name not in avoided}
 
@@ -90,7 +94,8 @@ def _create_consumer(draft: _MixedDraft) -> None:
     if draft.happens(0.25):
         config.update(draft.some(consumers.PUSH, 2), deliver_subject=f"%d.{name}")
     if draft.may_have(name, "filter_subject") or draft.may_have(name, "filter_subjects"):
-        config.setdefault("filter_subject", "%.>")  # nats-server mishandles the removal of a filter.
+        # Keep a filter on the consumer, because nats-server mishandles the removal of a filter.
+        config.setdefault("filter_subject", "%.>")
     draft.consumers[name] = config
     consumers.put_consumer(draft, name)
     if "deliver_subject" in config:
@@ -118,7 +123,10 @@ _WEIGHTS: Final[dict[Callable[[_MixedDraft], None], int]] = {
 
 
 def mixed_trace(seed: int, number: int) -> Trace:
-    """Generate trace ``number`` of ``seed``, with one stream, up to two consumers and up to four bursts of steps."""
+    """Generate the random trace with this seed and number, which mixes stream and consumer operations.
+
+    The trace has one stream, up to two consumers and up to four bursts of steps.
+    """
     draft = _MixedDraft(seed, number)
     _configure_stream(draft)
     for _ in range(draft.chance.randint(0, 3)):
@@ -132,6 +140,6 @@ def mixed_trace(seed: int, number: int) -> Trace:
     draft.look()
     for name in draft.consumers:
         draft.ask(f"CONSUMER.INFO.{STREAM}.{name}", kind="info")
-    for lane in draft.pushes:  # Stop the redeliveries, so that the server becomes idle.
+    for lane in draft.pushes:  # Unsubscribe from push consumers to stop redeliveries, so that the server becomes idle.
         draft.unsubscribe(lane)
     return draft.trace()

@@ -1,4 +1,7 @@
-"""Adjusts timestamp placeholders, ``{@<ms since the trace began>}``, such as a start time or the end of a pause."""
+"""Adjusts the timestamp placeholders in a trace, which stand for values such as a consumer's start time.
+
+A timestamp placeholder has the form ``{@<ms since the trace began>}``.
+"""
 
 from __future__ import annotations
 
@@ -32,5 +35,8 @@ def _moved(value: Json, move: Callable[[int], int]) -> Json:
 
 
 def after(delays: Sequence[tuple[int, int]], at: int) -> int:
-    """Return the time ``at`` plus the applicable delay. ``delays`` holds pairs of a start time and a delay."""
+    """Return the time ``at`` plus the delay that server restarts have caused by that time.
+
+    ``delays`` holds pairs of a time and the delay that applies from that time onwards.
+    """
     return at + next((delay for since, delay in reversed(delays) if since <= at), 0)

@@ -13,20 +13,20 @@ from refjs.conform.traces.compare import Observations, body_of
 _HEARTBEAT: Final = "100 Idle Heartbeat"
 _LOOKED: Final = re.compile(r"Nats-Last-Stream: \d+\r\n")
 _IDENTITY: Final = re.compile(r"(?<=Nats-Stream-Identity: )\w+")
-"""Matches a stream's identity, which is unique to each stream (CON-SRC-003)."""
+"""Matches the value of the ``Nats-Stream-Identity`` header, which is unique to each stream (CON-SRC-003)."""
 _PINNED: Final = "io.nats.jetstream.advisory.v1.consumer_group_pinned"
 _DELETED: Final = "Unacknowledged message was deleted"
 
 
 def said(observations: Observations, *, restarts: bool = False) -> Observations:
-    """Return ``observations`` without the details that differ from run to run on a correct server.
+    """Return the recorded messages without the details that differ from run to run on a correct server.
 
-    - A consumer's scan position is dropped if the consumer has found no message, because the position depends on
-      scheduling (CON-POS-014).
-    - Identical consecutive heartbeats count once, because their number depends on timer delays.
-    - A pin advisory is dropped if no delivered message carries its pin ID. nats-server sends such an advisory if the
-      first message is too large for the pull request.
-    - Repeated advisories for the same deleted pending message count once (CON-PRG-004).
+    - If a consumer has delivered no message, its ``delivered.stream_seq`` is dropped, because the value depends on the
+      server's internal scheduling (CON-POS-014).
+    - Identical consecutive heartbeats are merged into one, because the number of heartbeats depends on timer delays.
+    - An advisory about a pinned client is dropped if no delivered message carries its pin ID. nats-server pins a client
+      without delivering anything if the first message is too large for the client's pull request.
+    - Repeated advisories about the deletion of the same unacknowledged message are merged into one (CON-PRG-004).
     - If ``restarts`` is set, heartbeats and ``last_active`` are dropped. nats-server loses ``last_active`` and resets
       its heartbeat timers when it restarts.
     """

@@ -1,6 +1,6 @@
 """Plays many traces concurrently on a server, each on its own connection and its own schedule.
 
-The code uses only a ``Link``, so it works in both real and virtual time.
+This module reaches the server and the clock only through a ``Link``, so it works in both real and virtual time.
 """
 
 from __future__ import annotations
@@ -70,17 +70,21 @@ class Heard(NamedTuple):
 class Recording:
     """The messages that a server sent during a trace, with the context that is needed to normalise them.
 
-    ``began`` is the server's time at the start of the trace. ``late`` is the largest delay of any step, in ns.
-    ``names`` holds the server-assigned consumer names and pin IDs, keyed by the lane on which each first appeared.
+    ``began`` is the server's time at the start of the trace. ``late`` is the longest time by which any step was sent
+    after its scheduled time, in ns. ``names`` holds the consumer names and pin IDs that the server assigned, keyed by
+    the name of the request or subscription that first received them.
     """
 
     prefix: str
     began: Nanos = 0
     late: Nanos = 0
     server_names: dict[str, None] = field(default_factory=dict)
-    """The names that the server reported. A server without a configured name gets a new name at each restart."""
+    """The server names that appeared in INFO messages.
+
+    A server without a configured name gets a new name at each restart.
+    """
     release: str = ""
-    """The version that the server reported in INFO, which also appears in its stream metadata."""
+    """The version that the server reported in INFO. The same version string also appears in stream metadata."""
     names: dict[str, str] = field(default_factory=dict)
     lanes: dict[str, list[Heard]] = field(default_factory=dict)
     errors: list[str] = field(default_factory=list)
@@ -91,13 +95,18 @@ class Recording:
     absences: list[int] = field(default_factory=list)
     """The server's downtime at each restart, in ms."""
     killed: bool = False
-    """Whether the server was killed, by this trace or by another trace in the same batch."""
+    """Whether the server was killed during the trace, either by the trace itself or by another trace that ran
+    concurrently.
+    """
     delays: list[tuple[int, int]] = field(default_factory=list)
-    """The scheduled time of each restart, paired with the resulting delay of all later steps in ms."""
+    """For each server restart, its scheduled time and the number of ms by which it delayed all later steps."""
 
 
 Restarter: TypeAlias = Callable[[Restart], None]
-"""A function that performs a restart step and returns when the server is up. Only virtual time honours ``takes``."""
+"""A function that restarts the server and returns when the server is up again.
+
+The planned downtime in ``Restart.takes`` applies only to servers that run in virtual time.
+"""
 
 
 def is_prompt(subject: str) -> bool:
@@ -129,7 +138,7 @@ class Player:
         self._deliveries: dict[str, dict[bytes, None]] = {}
         self._flows: dict[str, bytes] = {}
         self._last: dict[str, tuple[str, str]] = {}
-        """The consumer sequence and stream sequence of the last message on each lane."""
+        """The consumer sequence and the stream sequence of the last message that each subscription received."""
         self._pin = ""
 
     def begin(self, start: Nanos, ahead: Nanos) -> None:
@@ -150,7 +159,10 @@ class Player:
         return self._start + self._delay + at * MILLISECOND
 
     def _distance(self) -> Nanos:
-        """Return the minimum gap before the next step or the end, which applies even if the last step was late."""
+        """Return the minimum time between the previous step and the next step or the end of the trace.
+
+        The minimum gap applies even if the previous step was sent late.
+        """
         steps, at = self._trace.steps, self._next
         if at == 0:
             return 0
@@ -238,7 +250,7 @@ class Player:
         return data + client.pub(subject, payload, reply)
 
     def _inbox(self, lane: str) -> bytes:
-        """Return the reply subject for a lane. Spaces are replaced, because a subject cannot contain them."""
+        """Return the reply subject for the request named ``lane``, with spaces replaced by underscores."""
         return bytes_of(f"_INBOX.{self.recording.prefix}.{lane.replace(' ', '_')}")
 
     def _open(self, lane: str, subject: bytes, queue: bytes = b"") -> bytes:
@@ -274,7 +286,10 @@ class Player:
         return step
 
     def reconnect(self, left: Nanos, now: Nanos, login: Mapping[str, str]) -> bytes:
-        """Record that the server was down since ``left``, and return the bytes that reconnect and resubscribe."""
+        """Record the server's downtime, and return the bytes that reconnect and resubscribe.
+
+        ``left`` is the time at which the server went down.
+        """
         self._parser = ClientParser()
         if not self.finished:
             self.recording.times.append((left - self._start) // MILLISECOND)
@@ -345,7 +360,7 @@ class Player:
             self._note_name(lane, message.payload)
 
     def _note_response(self, now: Nanos) -> None:
-        """If ``checks`` is enabled, set the last step's time to the time of the server's response."""
+        """If ``checks`` is enabled, record the last step as having happened when the server responded to it."""
         done = self._trace.steps[: self._next]
         if self._checks and done and not self.finished and not isinstance(done[-1], Restart):
             self._acted = now
@@ -371,7 +386,11 @@ class Player:
                 self.recording.names[lane] = name
 
     def _asked_for(self, name: str) -> bool:
-        """Return whether the last request supplied the consumer's name, which some releases omit from the config."""
+        """Return whether the client chose the consumer's name in its last request.
+
+        The response alone does not show who chose the name, because some nats-server releases omit the name from the
+        returned configuration.
+        """
         step = self._trace.steps[self._next - 1]
         return isinstance(step, Request) and step.subject.endswith(f".{name}")
 
@@ -391,11 +410,12 @@ def play(
     *,
     checks: bool = False,
 ) -> list[Recording]:
-    """Play ``traces`` concurrently, delete their streams and return the recordings.
+    """Play ``traces`` concurrently, delete their streams, and return the messages that each trace received.
 
-    ``ahead`` is the offset of the server's clock from the link's clock. Each trace needs a different prefix. Traces
-    that restart the server require ``restart``, and they wait for each other at each restart. With ``checks``, each
-    step is followed by a PING, and the step's recorded time is the time of the server's response.
+    ``ahead`` is the number of nanoseconds by which the server's clock is ahead of ``link.now()``. Each trace needs a
+    different name prefix. The ``restart`` function is required if any trace restarts the server. The server is
+    restarted only after all running traces have reached a restart step. With ``checks``, each step is followed by a
+    PING, and the step's recorded time is the time of the server's response.
     """
     players = {str(index): Player(trace, prefixes[index], checks=checks) for index, trace in enumerate(traces)}
     for name, player in players.items():
@@ -419,7 +439,7 @@ _TAKEN: Final = -1
 
 @final
 class _PlayerGroup:
-    """Runs many players against one server, and lets each player act when its next step is due."""
+    """Plays many traces against one server, and sends each trace's next step when the step is due."""
 
     def __init__(self, link: Link, players: Mapping[str, Player], restart: Restarter | None) -> None:
         self._link = link
@@ -429,7 +449,7 @@ class _PlayerGroup:
         self._queue = [(due, name) for name, due in self._due.items()]
         heapify(self._queue)
         self._held: dict[str, None] = {}
-        """The players that have reached a restart step and are waiting for the other players."""
+        """The traces that have reached a restart step and are waiting for the other traces to reach one."""
 
     def perform(self) -> None:
         """Play until every trace has finished."""
@@ -439,7 +459,8 @@ class _PlayerGroup:
             while self._queue and self._queue[0][0] <= self._link.now():
                 due, name = heappop(self._queue)
                 if self._due.get(name) == due:
-                    self._due[name] = _TAKEN  # The player's next step may be due at the same time.
+                    # Mark the queue entry as used, because the trace's next step may be due at the same time.
+                    self._due[name] = _TAKEN
                     self._act(name)
             if self._due:
                 for name in hear(self._link, self._players, self._queue[0][0]):
@@ -458,7 +479,7 @@ class _PlayerGroup:
         self._note(name)
 
     def _note(self, name: str) -> None:
-        """Schedule a player's next action, which supersedes any earlier entry in the queue."""
+        """Schedule a trace's next step, which supersedes any earlier queue entry for that trace."""
         player = self._players[name]
         if player.finished:
             del self._due[name]
@@ -467,7 +488,7 @@ class _PlayerGroup:
             heappush(self._queue, (self._due[name], name))
 
     def _restart_server(self) -> None:
-        """Restart the server after all players have reached a restart step, and reconnect the players."""
+        """Restart the server after all traces have reached a restart step, and reconnect their clients."""
         assert self._restart is not None, "a trace with restarts needs a restart function"
         left = self._link.now()
         steps = [self._players[name].next_restart() for name in self._held]
@@ -486,7 +507,7 @@ class _PlayerGroup:
 
 
 def await_pongs(link: Link, players: Mapping[str, Player], timeout: Nanos) -> None:
-    """Wait until every PING has its PONG. Raise ``TargetError`` if that takes longer than ``timeout``."""
+    """Wait until the server has answered every PING. Raise ``TargetError`` if ``timeout`` expires first."""
     until = link.now() + timeout
     while any(player.pending_answers for player in players.values()):
         if link.now() >= until:
@@ -495,7 +516,10 @@ def await_pongs(link: Link, players: Mapping[str, Player], timeout: Nanos) -> No
 
 
 def hear(link: Link, players: Mapping[str, Player], until: Nanos) -> list[str]:
-    """Wait for data until ``until``, pass the data to the players, and return the players that received any."""
+    """Wait for data from the server, and pass the data to the ``Player`` of each connection.
+
+    The wait ends at the time ``until`` if no data arrives. Returns the names of the connections that received data.
+    """
     heard: dict[str, None] = {}
     for arrival in link.arrivals(until):
         heard[arrival.conn] = None

@@ -1,7 +1,7 @@
 """Generates the stream requests of random traces, including configurations and publish headers.
 
-Most configurations and requests are valid, and the invalid ones test the server's error responses. The generators avoid
-requests to which nats-server 2.15.1 responds nondeterministically (docs/divergences.md).
+Most generated configurations and requests are valid, and the few invalid requests test the server's error responses.
+The generators avoid requests to which nats-server 2.15.1 responds nondeterministically (docs/divergences.md).
 """
 
 from __future__ import annotations
@@ -74,7 +74,7 @@ HEADERS: Final[Choices] = {
 }
 SCHEDULES: Final = ("@every 1h", "@yearly", "@at 2100-01-01T00:00:00Z", "0 0 0 29 2 *", "@every 1ms", "")
 PAST: Final = "@at 2020-01-01T00:00:00Z"
-"""A schedule in the past, which fires once as soon as the server processes it."""
+"""A message schedule whose time is in the past, so that it fires once as soon as the server processes it."""
 SCHEDULED: Final[Choices] = {
     "Nats-Schedule-Target": (*SUBJECTS, "%.*", "z%"),
     "Nats-Schedule-Source": (*SUBJECTS, "%.*"),
@@ -85,7 +85,7 @@ SCHEDULED: Final[Choices] = {
     "Nats-Scheduler": SUBJECTS,
 }
 _FIRING: Final = 700
-"""The time in ms within which a due schedule is assumed to fire."""
+"""The time in ms within which the server is assumed to publish a scheduled message that is already due."""
 GET: Final[Choices] = {
     "seq": (0, 1, 2, 3, 5, 11),
     "last_by_subj": PATTERNS,
@@ -108,7 +108,7 @@ def _config(draft: Draft, name: str) -> Object:
 
 
 def make_valid(config: Object) -> None:
-    """Remove the most common conflicts from a stream configuration, since a rejected stream tests little."""
+    """Remove the most common conflicts from a stream configuration, so that the server will probably accept it."""
     if config.get("discard_new_per_subject"):
         config["discard"] = "new"
         config["max_msgs_per_subject"] = 2
@@ -134,7 +134,8 @@ def create_stream(draft: Draft) -> None:
     name = draft.stream() if draft.configs else "%S"
     config = _config(draft, name)
     config.pop("sealed", None)
-    if name in draft.gone or "max_age" in config:  # File streams expire messages unpredictably (docs/divergences.md).
+    # Use memory storage, because nats-server expires messages in file storage unpredictably (docs/divergences.md).
+    if name in draft.gone or "max_age" in config:
         config["storage"] = "memory"
         config.pop("persist_mode", None)
     if name in draft.configs and draft.happens(0.5):
@@ -146,7 +147,7 @@ def create_stream(draft: Draft) -> None:
 
 
 def _level(draft: Draft) -> dict[str, str]:
-    """Return headers that occasionally require an API level."""
+    """Return the headers for an API request, which occasionally include ``Nats-Required-Api-Level``."""
     if draft.happens(0.97):
         return {}
     return {"Nats-Required-Api-Level": draft.chance.choice(("1", "5", "6", "x", ""))}
@@ -165,7 +166,8 @@ def update_stream(draft: Draft) -> None:
     if config.get("storage") == "file":
         config.pop("max_age", None)
     if "max_age" in config and "subject_delete_marker_ttl" in config:
-        config.pop("subject_transform", None)  # The transform would also apply to delete markers (docs/divergences.md).
+        # Remove the subject transform, because nats-server would also apply it to delete markers (docs/divergences.md).
+        config.pop("subject_transform", None)
     draft.configs[name] = config
     draft.ask(f"STREAM.UPDATE.{name}", dict(config), "update", headers=_level(draft))
 
@@ -184,7 +186,11 @@ def publish(draft: Draft) -> None:
 
 
 def publish_schedule(draft: Draft) -> None:
-    """Publish or cancel a message schedule. Only schedules in the past fire, and the trace waits for them."""
+    """Publish or cancel a message schedule.
+
+    Only a schedule whose time is in the past fires during a trace. After publishing a schedule with a past time, the
+    trace waits for the scheduled message.
+    """
     pattern = draft.chance.choice((*SCHEDULES, PAST, PAST, PAST))
     pairs = {"Nats-Schedule": pattern, "Nats-Schedule-Target": draft.chance.choice(SUBJECTS)}
     if draft.happens(0.3):
@@ -235,7 +241,9 @@ def purge(draft: Draft) -> None:
     name, wanted = draft.stream(), draft.some(PURGE, 2)
     retentions = [draft.configs.get(each, {}).get("retention") for each in (name, "%S")]
     if "mirror" in draft.configs.get(name, {}) and "interest" in retentions:
-        wanted.pop("seq", None)  # nats-server miscounts if a mirror is purged past its origin (docs/divergences.md).
+        # nats-server miscounts messages if a mirror is purged beyond the last sequence of its origin stream
+        # (docs/divergences.md).
+        wanted.pop("seq", None)
     draft.ask(f"STREAM.PURGE.{name}", wanted or None, "purge")
 
 

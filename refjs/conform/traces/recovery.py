@@ -1,6 +1,7 @@
 """Masks the responses that nats-server 2.15.1 gets wrong after a restart, by substituting the values of refjs.
 
-docs/divergences.md lists each of these bugs. All other responses and fields are still compared.
+docs/divergences.md lists each nats-server restart bug that this module masks. Responses and fields that no known bug
+affects are still compared with refjs.
 """
 
 from __future__ import annotations
@@ -15,11 +16,12 @@ _NEVER: Final = "0001-01-01T00:00:00Z"
 
 
 def corrected(ours: Observations, theirs: Observations, tolerance: int, *, killed: bool) -> Observations:
-    """Return the restarted server's observations, with values from refjs in place of known nats-server bugs.
+    """Return a restarted server's responses, with values from refjs in place of those that nats-server gets wrong.
 
-    After a restart, nats-server responds to the first CREATE for an existing consumer with the state at startup, and
-    reports the startup time as the creation time. If the server was ``killed``, parts of the stream state are also
-    replaced. ``tolerance`` is in ms.
+    After a restart, nats-server answers the first CONSUMER.CREATE request for an existing consumer with the state that
+    the consumer had at startup. nats-server also reports its startup time as the consumer's creation time. If the
+    server was ``killed``, parts of the reported stream state are also replaced with values from refjs. ``tolerance`` is
+    the largest allowed difference between two timestamps, in ms.
     """
     return {
         lane: [_corrected(*pair, tolerance, killed=killed) for pair in zip(ours[lane], heard, strict=True)]
@@ -44,8 +46,8 @@ def _created(described: Json) -> int | None:
 def _recovered(mine: Json, described: Json) -> Json:
     """Correct the stream state that nats-server reports wrongly after it was killed.
 
-    nats-server reports consumed or deleted messages as lost. nats-server also forgets that an empty stream was purged,
-    and loses the last timestamp if the last message was deleted.
+    After a kill, nats-server reports consumed or deleted messages as lost. A killed nats-server also forgets that an
+    empty stream was purged, and loses the stream's ``last_ts`` if the last message was deleted.
     """
     value = body_of(described)
     known, state = body_of(mine).get("state"), value.get("state")

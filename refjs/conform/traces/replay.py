@@ -1,6 +1,7 @@
 """Replays a trace on refjs at the times at which a server received its steps, and compares the replies.
 
-A step that the client sent late therefore causes no false difference, and hundreds of traces can run concurrently.
+Because refjs uses the actual send times, a step that the client sent late causes no false difference. Hundreds of
+traces can therefore run concurrently, even if the load delays their steps.
 """
 
 from __future__ import annotations
@@ -25,15 +26,16 @@ _EARLY: Final = 4
 _LATE: Final = 24
 """A server may process a step up to ``_EARLY`` ms before and ``_LATE`` ms after its recorded time."""
 _LATE_TIMERS: Final = (350, 700, 1100)
-"""The timer drifts to try, each given as the number of ms in which a nats-server timer drifts by 1 ms."""
+"""The rates of nats-server timer drift to simulate, each given as the number of ms after which a timer is 1 ms late."""
 
 
 def find(
     trace: Trace, recording: Recording, factor: int, profile: Profile = DEFAULT, *, jitter: bool
 ) -> Finding | None:
-    """Return the first difference between refjs and the ``recording`` of a trace that was slowed down by ``factor``.
+    """Return the first difference between a server's recorded replies and the replies of refjs, or None.
 
-    With ``jitter``, a difference does not count if moving the steps by a few milliseconds removes it.
+    ``factor`` is the factor by which the trace was slowed down. With ``jitter``, a difference is ignored if refjs
+    matches the server after the steps are shifted by a few milliseconds.
     """
     played = at_times(trace, recording)
     restarts, tolerance = bool(recording.absences), factor * TOLERANCE
@@ -66,7 +68,8 @@ def at_times(trace: Trace, recording: Recording) -> Trace:
     """Return ``trace`` with the recorded time of each step and the recorded duration of each restart."""
     steps: list[Step] = []
     absences = iter(recording.absences)
-    for step, at in zip(trace.steps, recording.times, strict=False):  # Times are missing if the connection was lost.
+    # The recording has fewer times than the trace has steps if the connection was lost.
+    for step, at in zip(trace.steps, recording.times, strict=False):
         known = [each for each in recording.delays if each[0] <= step.at]
         timed = moved(msgspec.structs.replace(step, at=at), partial(after, known))
         steps.append(msgspec.structs.replace(timed, takes=next(absences)) if isinstance(timed, Restart) else timed)

@@ -1,11 +1,13 @@
 """Generates random consumer traces in which the server restarts once or twice.
 
-The traces are based on ``consumer_traces``, and all traces of a run share the restarts. Bit 0 of the seed makes the
-first restart a kill, and bit 1 makes the second restart a kill.
+The traces are built by inserting restarts into the output of ``consumer_traces``. Traces that run concurrently share
+the same server restarts. If bit 0 of the seed is set, the first restart kills the server instead of stopping it
+cleanly. Bit 1 of the seed selects a kill for the second restart.
 
-After a restart, nats-server 2.15.1 loses the timing and order of redeliveries (docs/divergences.md). Each trace
-therefore takes one of two forms. In the first form, no redelivery is due for an hour. In the second form, a single
-message is overdue at the restart and no client is waiting for it.
+After a restart, nats-server 2.15.1 loses the timing and order of redeliveries (docs/divergences.md). Each generated
+trace avoids depending on redelivery order in one of two ways. Some traces set the ack wait to one hour, so that no
+redelivery becomes due. In the remaining traces, only one message is due for redelivery at the restart, and no client is
+waiting for that message.
 """
 
 from __future__ import annotations
@@ -28,7 +30,10 @@ _QUIET: Final = 240
 _OVERDUE: Final = 690
 """The time in ms after which every delivered message is due for redelivery."""
 _MEETING: Final = 3000
-"""The usual time of the first restart. A common time helps, because concurrent traces wait for each other there."""
+"""The earliest time in ms at which a trace first restarts the server.
+
+Concurrent traces must wait for each other before a restart, so most traces are aligned to restart at the same time.
+"""
 _ACK_WAIT: Final = 576 * MILLISECOND
 _FAR: Final = 3600 * 1000 * MILLISECOND
 _CREATE: Final = "$JS.API.STREAM.CREATE."
@@ -36,13 +41,16 @@ _DELETE: Final = "$JS.API.STREAM.MSG.DELETE."
 _RESET: Final = "$JS.API.CONSUMER.RESET."
 _LIMITS: Final = ("max_msgs", "max_msgs_per_subject")
 _KILLS: Final = 3
-"""A mask for the bits of the seed that select which restarts are kills."""
+"""A mask for the bits of the seed that select whether each restart kills the server or stops it cleanly."""
 _AGAIN: Final = " again"
-"""The suffix added to a lane's name when the client resubscribes after a restart."""
+"""The suffix that is added to a subscription's name when the client resubscribes after a server restart."""
 
 
 def restart_trace(seed: int, number: int) -> Trace:
-    """Generate trace ``number`` of ``seed`` with one or two restarts. The seed's lowest bits select the kills."""
+    """Generate the random trace with this seed and number, in which the server restarts once or twice.
+
+    The two lowest bits of the seed select whether each restart kills the server or stops it cleanly.
+    """
     chance = Random(f"restarts {seed}/{number}")  # noqa: S311 - not a secret
     trace = consumer_trace(seed, number)
     overdue = chance.random() < 0.5 and not _pins(trace.steps)  # noqa: PLR2004
@@ -70,12 +78,20 @@ def _configs(steps: Sequence[Step]) -> Iterator[dict[str, Json]]:
 
 
 def _pins(steps: Sequence[Step]) -> bool:
-    """Return whether a consumer pins clients, which matters because nats-server can pin a departed client."""
+    """Return whether any consumer uses the ``pinned_client`` priority policy.
+
+    Traces with pinned clients must not unsubscribe before a restart, because nats-server can pin a client that has
+    unsubscribed.
+    """
     return any(config.get("priority_policy") == "pinned_client" for config in _configs(steps))
 
 
 def _without_old_refusals(steps: Sequence[Step]) -> Iterator[Step]:
-    """Replace NAKs after a reset with +WPI, because a restarted nats-server would revive the old delivery."""
+    """Replace each -NAK that follows a consumer reset with +WPI.
+
+    After a restart, nats-server would treat a -NAK for a delivery from before the reset as valid and redeliver the
+    message.
+    """
     was_reset = False
     for step in steps:
         was_reset |= isinstance(step, Request) and step.subject.startswith(_RESET)
@@ -86,7 +102,10 @@ def _without_old_refusals(steps: Sequence[Step]) -> Iterator[Step]:
 
 
 def _without_late_answers(steps: Sequence[Step]) -> Iterator[Step]:
-    """Stop requesting ack confirmations after a reset and a restart, as nats-server loses its scan position."""
+    """Send acks without a reply subject after a consumer reset that is followed by a server restart.
+
+    When nats-server restarts, it forgets how far a reset consumer had scanned the stream.
+    """
     was_reset = restarted = False
     for step in steps:
         was_reset |= isinstance(step, Request) and step.subject.startswith(_RESET)
@@ -103,7 +122,10 @@ def _gives_up(steps: Sequence[Step]) -> bool:
 
 
 def _placed(step: Step) -> Step:
-    """Give a reset an explicit sequence, because nats-server may forget which messages exceeded ``max_deliver``."""
+    """Add an explicit start sequence to a consumer reset request that has none.
+
+    The default reset position is unpredictable, because nats-server may forget which messages exceeded ``max_deliver``.
+    """
     if isinstance(step, Request) and step.subject.startswith(_RESET) and step.json is None:
         return msgspec.structs.replace(step, json={"seq": 1})
     return step
@@ -112,7 +134,7 @@ def _placed(step: Step) -> Step:
 def _removes(steps: Sequence[Step]) -> bool:
     """Return whether messages are removed individually, by a delete request or by the retention policy.
 
-    In that case, a killed nats-server can restore messages that a stream limit had removed.
+    If messages are removed individually, a killed nats-server can restore messages that a stream limit had removed.
     """
     requests = [step for step in steps if isinstance(step, Request)]
     configs = [step.json for step in requests if step.subject.startswith(_CREATE)]
@@ -122,7 +144,10 @@ def _removes(steps: Sequence[Step]) -> bool:
 
 
 def _filed(step: Step, *, limited: bool) -> Step:
-    """Switch the stream to file storage so that it survives a restart (STR-SEQ-004), and optionally drop limits."""
+    """Change a stream create request to file storage, so that the messages survive a restart (STR-SEQ-004).
+
+    If ``limited`` is False, the stream's limits on the number of messages are also removed.
+    """
     if isinstance(step, Request) and step.subject.startswith(_CREATE) and isinstance(step.json, dict):
         config = {key: value for key, value in step.json.items() if limited or key not in _LIMITS}
         return msgspec.structs.replace(step, json={**config, "storage": "file"})
@@ -144,7 +169,9 @@ def _adapted(step: Step, *, overdue: bool) -> Step:
     config = body.get("config")
     if isinstance(config, dict):
         return msgspec.structs.replace(step, json={**body, "config": _adapted_config(config, overdue=overdue)})
-    if overdue:  # At max_ack_pending, nats-server rejects no_wait requests at unpredictable times.
+    # Remove no_wait, because nats-server rejects no_wait pull requests at unpredictable times if the consumer has
+    # reached max_ack_pending.
+    if overdue:
         body = {key: value for key, value in body.items() if key != "no_wait"}
     return msgspec.structs.replace(step, json=body)
 
@@ -152,7 +179,8 @@ def _adapted(step: Step, *, overdue: bool) -> Step:
 def _adapted_config(config: dict[str, Json], *, overdue: bool) -> dict[str, Json]:
     config = dict(config)
     if config.get("deliver_policy") == "last_per_subject":
-        config["deliver_policy"] = "all"  # nats-server recomputes a different message set after a restart.
+        # Avoid last_per_subject, because nats-server selects a different set of initial messages after a restart.
+        config["deliver_policy"] = "all"
     if config["ack_policy"] in ("none", "flow_control"):
         return config
     if overdue:
@@ -186,7 +214,7 @@ def _interrupted(steps: Sequence[Step], location: int, restart: Restart, *, over
 
 
 def _heard(steps: Sequence[Step]) -> Sequence[str]:
-    """Return the lanes that can still receive messages after ``steps`` have run."""
+    """Return the names of the subscriptions and reply inboxes that can still receive messages after ``steps``."""
     lanes: dict[str, None] = {}
     for step in steps:
         if isinstance(step, Unsubscribe):

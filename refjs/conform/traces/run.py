@@ -22,28 +22,35 @@ TOLERANCE: Final = 120
 """The maximum allowed difference, in ms, between the times of the same event on two servers."""
 
 LATENESS: Final = 60
-"""A trace counts as steady if its steps can be this many ms late without changing the replies."""
+"""The delay in ms that is applied to steps when checking that a trace's replies do not depend on exact timing."""
 
 _EARLINESS: Final = 40
-"""The assumed maximum lateness of a server's timers in ms, which has the same effect as early steps."""
+"""The assumed maximum lateness of a server's timers, in ms. A late timer is simulated by sending the steps early."""
 
 _SHIFTS: Final = 4
 _PACE: Final = 15
-"""A shifted step stays at least this many ms after the previous step, unless the original gap was smaller."""
+"""When step times are shifted at random, consecutive steps stay at least this many ms apart, unless their original gap
+was smaller.
+"""
 
 _PREFIX: Final = "x00q000000"
-"""The name prefix for refjs. Its length matches the prefixes on a server, because names count as stream bytes."""
+"""The prefix of stream names and subjects when a trace is played on refjs.
+
+The prefix must be as long as the prefix that is used on the tested server, because subjects count towards a stream's
+size in bytes.
+"""
 
 
 class Finding(NamedTuple):
-    """A trace on which refjs and a server differ, with the first difference and the replies of both."""
+    """A trace on which refjs and a server differ, with the first difference and the replies of both servers."""
 
     trace: Trace
     mismatch: Mismatch
     ours: Observations
     theirs: Observations
     inconclusive: bool = False
-    """Whether the machine was too busy to trust the difference, or the difference changed between runs."""
+    """Whether the difference is unreliable, because the machine was overloaded or the difference changed between runs.
+    """
 
 
 def play_here(trace: Trace, profile: Profile = DEFAULT) -> Observations:
@@ -52,7 +59,7 @@ def play_here(trace: Trace, profile: Profile = DEFAULT) -> Observations:
 
 
 def try_here(trace: Trace, profile: Profile = DEFAULT) -> Observations:
-    """Call ``play_here``, but return a failure of refjs as an observation instead of raising it."""
+    """Play ``trace`` on refjs and return the replies. If refjs fails, return the error text as the only reply."""
     try:
         return play_here(trace, profile)
     except TargetError as error:
@@ -60,7 +67,10 @@ def try_here(trace: Trace, profile: Profile = DEFAULT) -> Observations:
 
 
 def record_here(trace: Trace, prefix: str, profile: Profile = DEFAULT) -> Recording:
-    """Play ``trace`` on a new refjs broker with names that start with ``prefix``, and return the raw recording."""
+    """Play ``trace`` on a new refjs broker and return the replies without normalising them.
+
+    ``prefix`` replaces the ``%`` placeholder in the trace's names and subjects.
+    """
     disk = MemoryDisk() if has_restarts(trace) else None
     brokers: list[Broker] = []
 

@@ -1,8 +1,9 @@
-"""Generates random traces of a mirror or of a stream with sources.
+"""Generates random traces that test a mirror or a stream with sources.
 
-Copying from an origin stream is asynchronous, and its result depends on timing. After each action, the trace therefore
-waits until the destination stream is idle. The traces also avoid three nondeterministic situations: two origins that
-start at once, a recreated origin and a full destination (docs/divergences.md).
+Copying from an origin stream is asynchronous, and its result depends on timing. To get a repeatable result, the trace
+waits after each action until the destination stream is idle. The traces never start two sources at once, recreate an
+origin stream or fill the destination stream, because nats-server behaves nondeterministically in those cases
+(docs/divergences.md).
 """
 
 from __future__ import annotations
@@ -19,9 +20,11 @@ _COPY: Final = "%C"
 _ORIGINS: Final = ("%S", "%T")
 _SUBJECTS: Final = {"%S": ["%.>"], "%T": ["t%.>", "%z.a"]}
 _QUIET: Final = 30
-"""The time in ms within which refjs copies all available messages."""
+"""The time in ms within which refjs copies all available messages to a mirror or from a source."""
 _REPORTED: Final = 1_500
-"""The time in ms within which an origin stream learns that it can remove the copied messages."""
+"""The time in ms within which an interest or work-queue origin stream is notified that it can remove the copied
+messages.
+"""
 
 _ORIGIN: Final[Choices] = {
     "max_msgs": (3, 5),
@@ -83,7 +86,10 @@ def write_copies(draft: Draft) -> None:
 
 
 def _rest(draft: Draft) -> None:
-    """Wait until all messages are copied and, with interest or work-queue retention, acknowledged to the origin."""
+    """Wait until the destination stream has copied all messages from the origin stream.
+
+    If the origin has interest or work-queue retention, also wait until the copied messages are acknowledged.
+    """
     waits = draft.configs["%S"]["retention"] != "limits"
     for name in (_COPY, "%S") if waits else (_COPY,):
         draft.rest(name, _REPORTED if waits else _QUIET)
@@ -103,12 +109,16 @@ def _config(draft: Draft) -> Object:
     if draft.happens(0.5):
         config["mirror"] = _origin(draft, "%S")
         if draft.configs["%S"].get("allow_direct") and config.get("retention") == "interest":
-            del config["retention"]  # The mirror would stay empty but still serve some of the origin's direct gets.
+            # Avoid interest retention, because the mirror would stay empty but still answer some direct gets for the
+            # origin stream.
+            del config["retention"]
     else:
         config["sources"] = [_origin(draft, "%S")]
         config.pop("mirror_direct", None)
         if config.get("retention") == "interest":
-            del config["retention"]  # Without interest, `seq` is reported unpredictably (docs/divergences.md).
+            # Avoid interest retention, because nats-server reports `seq` unpredictably if no consumer has interest
+            # (docs/divergences.md).
+            del config["retention"]
         if draft.happens(0.5):
             config["subjects"] = ["o%.>"]
     return config
@@ -128,14 +138,17 @@ def _update(draft: Draft) -> None:
     sources = config.get("sources")
     if isinstance(sources, list) and draft.happens(0.5):
         named = [source for source in sources if isinstance(source, dict) and source["name"] == "%T"]
-        from_the_start: Json = {"name": "%T", "opt_start_seq": 1}  # nats-server may not start at 1 by default.
+        # Set the start sequence explicitly, because nats-server may not start a newly added source at sequence 1.
+        from_the_start: Json = {"name": "%T", "opt_start_seq": 1}
         if named:
             config["sources"] = [each for each in sources if each not in named]
             draft.gone["%T"] = None
         elif "%T" not in draft.gone:
             config["sources"] = [*sources, from_the_start]
     elif "mirror" in config and draft.happens(0.3):
-        del config["mirror"]  # Promote the mirror. nats-server would keep serving direct gets for the origin.
+        # Promote the mirror to an ordinary stream. Also remove mirror_direct, or nats-server would keep answering
+        # direct gets for the origin stream.
+        del config["mirror"]
         config.pop("mirror_direct", None)
         config["subjects"] = ["o%.>"]
     draft.configs[_COPY] = config

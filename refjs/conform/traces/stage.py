@@ -24,7 +24,7 @@ class Performer(Protocol):
     player: Player
 
     def turn(self, now: Nanos) -> bytes:
-        """Return the bytes to send now, if any. After the last step, the player is marked as finished."""
+        """Return the bytes to send now, if any. After the last step, set ``player.finished`` to True."""
 
 
 @final
@@ -40,7 +40,10 @@ class _Part:
 @final
 @dataclass(slots=True)
 class Stage:
-    """Runs traces on the connections of one link. ``ahead`` is the server clock's offset from the link's clock."""
+    """Plays traces concurrently, each on its own connection to the same server.
+
+    ``ahead`` is the number of nanoseconds by which the server's clock is ahead of ``link.now()``.
+    """
 
     link: Link
     ahead: Nanos = 0
@@ -62,7 +65,7 @@ class Stage:
         return name
 
     def turn(self) -> dict[str, Recording]:
-        """Send the steps that are due, receive incoming data, and return the recordings of the finished traces.
+        """Send the steps that are due, receive incoming data, and return the replies recorded for each finished trace.
 
         Raises ``TargetError`` if the server does not respond to a PING.
         """

@@ -15,7 +15,10 @@ from refjs.types.units import SECOND
 _LONG: Final = 60 * SECOND
 """A duration that is longer than any trace."""
 _TIMED: Final = 0.15
-"""The fraction of traces that depend on time. These traces take the longest to play."""
+"""The fraction of traces in which messages or message IDs may expire.
+
+Traces that wait for expiry take the longest to play.
+"""
 _SETTLE_TIMED: Final = 400
 _COPYING: Final = 0.12
 """The fraction of traces that test a mirror or a stream with sources."""
@@ -36,7 +39,7 @@ _WEIGHTS: Final[dict[Callable[[Draft], None], int]] = {
 
 
 def stream_trace(seed: int, number: int) -> Trace:
-    """Generate trace ``number`` of ``seed``, which performs random operations on up to three streams."""
+    """Generate the random trace with this seed and number, which operates on up to three streams."""
     draft = Draft(seed, number, pace=12, settle=60)
     draft.timed = draft.happens(_TIMED)
     draft.subscribe("r%.>", lane="republished")

@@ -1,13 +1,17 @@
 """Defines the JSON format of a trace, which is a timed list of one client's operations.
 
-A trace contains no expected replies. Instead, the trace is played on two servers and ``compare`` checks that their
-replies agree. Each step has an absolute time in ms since the start, so removing a step does not shift the other steps.
+A trace contains no expected replies. To test a server, the trace is played on both that server and refjs, and
+``compare`` checks that their replies agree. Each step has an absolute time in ms since the start of the trace, so
+removing a step does not shift the other steps. A step's ``lane`` field names the list in which the replies to that step
+are recorded.
 
 Subjects and payloads can contain these placeholders:
-- ``%`` is a name prefix that is unique to the trace.
-- ``{lane}`` is the server-assigned consumer name or pin ID that was received on that lane.
-- ``{pin}`` is the most recent pin ID.
-- ``{@500}`` is the timestamp 500 ms after the start of the trace.
+
+- ``%`` stands for a name prefix that is unique to the trace.
+- ``{lane}``, with a step's name in the braces, stands for the consumer name or pin ID that the server assigned in reply
+  to that step.
+- ``{pin}`` stands for the pin ID that the server assigned most recently.
+- ``{@500}`` stands for the timestamp 500 ms after the start of the trace.
 """
 
 from __future__ import annotations
@@ -25,7 +29,9 @@ MARK: Final = "%"
 """The placeholder for a trace's unique name prefix."""
 
 REST: Final = "rest"
-"""The prefix of lanes whose request is repeated on a real server until the server's state has settled."""
+"""The name prefix that marks a polling request, which is repeated on a real server until the server's state has
+settled.
+"""
 
 
 class TraceError(Exception):
@@ -40,7 +46,7 @@ class _Step(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
 @final
 class Request(_Step, frozen=True, kw_only=True, tag="request"):
-    """A step that publishes ``json`` or ``text`` on ``subject`` and collects the replies on ``lane``.
+    """A step that publishes ``json`` or ``text`` on ``subject`` and records the replies under the name ``lane``.
 
     If ``lane`` is empty, the message has no reply subject.
     """
@@ -63,18 +69,19 @@ class Subscribe(_Step, frozen=True, kw_only=True, tag="subscribe"):
 
 @final
 class Unsubscribe(_Step, frozen=True, kw_only=True, tag="unsubscribe"):
-    """A step that cancels the subscription of ``lane``."""
+    """A step that cancels the subscription whose name is ``lane``."""
 
     lane: str
 
 
 @final
 class Ack(_Step, frozen=True, kw_only=True, tag="ack"):
-    """A step that acknowledges a delivery with ``text``. The step does nothing if there has been no delivery.
+    """A step that acknowledges a delivered message with ``text``. The step does nothing if nothing was delivered.
 
-    The deliveries of ``consumer`` (``<stream>.<name>``) are sorted by consumer sequence, and ``nth`` is an index into
-    that list, modulo its length. The server's confirmation is collected on ``lane``. If ``lane`` is empty, no
-    confirmation is requested.
+    ``consumer`` identifies the consumer in the form ``<stream>.<name>``. ``nth`` selects the message to acknowledge
+    from the consumer's deliveries in consumer sequence order, and wraps around if it is out of range. The server's
+    confirmation of the ack is recorded under the name ``lane``. If ``lane`` is empty, the ack is sent without a reply
+    subject.
     """
 
     lane: str = ""
@@ -85,10 +92,10 @@ class Ack(_Step, frozen=True, kw_only=True, tag="ack"):
 
 @final
 class Confirm(_Step, frozen=True, kw_only=True, tag="confirm"):
-    """A step that replies to the last flow-control request on ``lane``, if there has been one.
+    """A step that replies to the last flow-control request that a subscription received, if there was one.
 
-    In ``headers``, ``{consumer}`` and ``{stream}`` are replaced with the sequence numbers of the last message on that
-    lane.
+    ``lane`` is the name of the subscription. In ``headers``, the placeholders ``{consumer}`` and ``{stream}`` are
+    replaced with the consumer sequence and the stream sequence of the last message that the subscription received.
     """
 
     lane: str
@@ -99,8 +106,8 @@ class Confirm(_Step, frozen=True, kw_only=True, tag="confirm"):
 class Restart(_Step, frozen=True, kw_only=True, tag="restart"):
     """A step that restarts the server, after which the client reconnects and restores its subscriptions.
 
-    ``takes`` is the planned downtime in ms. If the restart takes longer, all later steps are delayed by the difference.
-    With ``kill``, the server gets no chance to flush its in-memory state.
+    ``takes`` is the planned downtime of the server in ms. If the restart takes longer than planned, all later steps are
+    delayed by the extra time. With ``kill``, the server is killed and gets no chance to flush its in-memory state.
     """
 
     takes: int = 0
