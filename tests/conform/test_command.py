@@ -46,7 +46,7 @@ def test_a_failure_is_shown_with_rule_step_and_difference(failing: Path, capsys:
     """A vector that is not met is shown with the words of its rule, the step, what was expected and what came."""
     assert main(["conform", "run", "in-process", "--file", str(failing)]) == NOT_MET
     shown = capsys.readouterr().out
-    assert "PRO-OPS-008: PING → PONG any time" in shown
+    assert "PRO-OPS-008: The server answers PING with PONG at any time" in shown
     assert "steps[2] (recv)" in shown
     assert '"PUNG\\r\\n"' in shown
     assert '"PONG\\r\\n"' in shown

@@ -78,13 +78,14 @@ class _AsOthers(ServerProcess):
     def __init__(
         self, kind: type[FollowingServer | RealServer], *flags: str, port: int = -1, store_dir: Path | None = None
     ) -> None:
+        prefix = _as_others()  # This may skip the test, so it comes before any temporary directory is created.
         super().__init__("-m", "-1", *flags, port=port, store_dir=store_dir)
         inner = kind()
-        self._program, self._environment = inner.program(), inner.environment()
+        self._program, self._environment = [*prefix, *inner.program()], inner.environment()
         inner.close()
 
     def program(self) -> list[str]:
-        return [*_as_others(), *self._program]
+        return self._program
 
     def environment(self) -> dict[str, str]:
         return self._environment

@@ -99,4 +99,4 @@ def test_the_protocol_speaks_for_itself(data: bytes, kind: str) -> None:
 
 def test_what_is_not_about_streams_is_gossip() -> None:
     """Messages by which servers get to know each other are named, not spelt out."""
-    assert of_peer(InterestHeartbeat(N1, 1, 2)).text == "interest beacon"
+    assert of_peer(InterestHeartbeat(N1, 1, 2)).text == "interest heartbeat"
