@@ -202,7 +202,7 @@ def _page(rows: list[Row], names: list[str], machine: dict[str, str]) -> list[st
         "",
         "{date}, {cores} cores of {processor}, Python {python} on {platform}.".format(**machine),
         f"Load average before the start: {machine['load_at_start']} (a busy machine lowers all figures).",
-        f"Medians of {_REPETITIONS} repetitions, targets in turns, the load generator on the same machine.",
+        f"Each figure is the median of {_REPETITIONS} alternating runs. The load generator runs on the same machine.",
         "A ratio above 1 is better than nats-server, whatever the unit.",
         "",
         f"| | unit | {' | '.join(heads)} |",
@@ -220,8 +220,8 @@ def _inside(figures_taken: list[Figure]) -> list[str]:
         rows.append(f"| {figure.name} | {figure.unit} | {_shown(figure.value)} | {compiled} |")
     return [
         "",
-        "Of the simulator this is the best of one minute, with each chaotic run at its quickest.",
-        "On a Python built without profile-guided optimisation, as by pyenv, all takes 1.3 times as long.",
+        "Each simulator figure is the best result within one minute. Each chaos run counts with its fastest time.",
+        "Python built without profile-guided optimisation (pyenv's default) takes 1.3 times as long.",
         "",
         "| in one process | unit | interpreted | compiled |",
         "| --- | --- | ---: | ---: |",
@@ -247,8 +247,8 @@ def _waits(taken: list[WaitingRow], names: list[str]) -> list[str]:
         rows.append(f"| {row.name} | {' | '.join(cells)} |")
     return [
         "",
-        "While one client asks for something large, another one sends a PING every millisecond. Its waits, median and",
-        "99.9th percentile, with 1,000,000 stored messages on 10,000 subjects; of each thing the first minute counts.",
+        "One client makes a large request, while a second client sends a PING every millisecond. The table shows the",
+        "median and 99.9th percentile PING latency in the first minute, with 1,000,000 messages on 10,000 subjects.",
         "",
         f"| ms until PONG, during | {' | '.join(names)} |",
         f"| --- |{' ---: |' * len(names)}",

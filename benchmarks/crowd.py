@@ -30,16 +30,16 @@ _HEAD: Final = """# What clusters cost
 
 Written by `python -m benchmarks.crowd --write`: {date}, Python {python}, the core {kind}.
 
-The shipped servers run in the simulator, all in one process, with streams of three replicas on disk. Per simulated
-second: seconds of one processor, events that all servers handle, messages between them, and their size. Under load
-{rate} messages of 100 bytes are published a second, to all streams and at all servers in turn.
+The servers run in the simulator, in one process. Each stream has three replicas on disk. The first table shows the CPU
+time, the events handled and the traffic between servers, per simulated second. Under load, clients publish
+{rate} messages of 100 bytes per second, to all streams and at all servers in turn.
 
 | servers | streams | | CPU, s | events | messages | kB |
 | ---: | ---: | --- | ---: | ---: | ---: | ---: |
 """
 _OPERATIONS: Final = """
-What single operations take: to create a stream, to publish a message (what load adds to an idle cluster), and, when the
-server is killed that leads most groups, until each of them is led again.
+The second table shows the cost of single operations. The cost of a publish is the traffic that it adds to an idle
+cluster. Failover is measured after killing the server that leads the most Raft groups, until every group has a leader.
 
 | servers | streams | memory, MiB | create, CPU ms | publish, messages | publish, kB | failover, simulated ms |
 | ---: | ---: | ---: | ---: | ---: | ---: | ---: |

@@ -45,7 +45,7 @@ def test_a_sound_server_has_no_cause() -> None:
 @pytest.mark.long
 def test_a_broken_rule_is_found_behind_what_breaks_it() -> None:
     """A purge that keeps one message too many is told as a purge, in a few steps."""
-    number = next(number for number, rule in enumerate(BROKEN) if "doomed[: max(" in rule.sound)
+    number = next(number for number, rule in enumerate(BROKEN) if "to_remove[: max(" in rule.sound)
     causes = _causes(f"{sys.executable} -m tests.hunting.broken_server {number} {_SERVE}")
     assert causes
     for cause in causes:
