@@ -140,13 +140,15 @@ def test_a_baseline_survives_a_new_ranking_of_the_rules() -> None:
     assert with_current_ids(excused, [reranked, PURGE]) == excused
 
 
+@pytest.mark.long
 def test_a_baseline_from_release_0_2_excuses_the_same_deviations(tmp_path: Path) -> None:
     """The deviation IDs equal those that release 0.2.0 wrote for this server, despite the reworded catalogue."""
     stored, written = Path(__file__).with_name("baseline_0_2.json"), tmp_path / "written.json"
     globs = [*(f"STR-{group}-*/[0-9]" for group in ("BAT", "CRT", "CFG", "PRG")), "STR-FST-012/1"]
     flags = ["--baseline", str(stored), "--write-baseline", str(written), *(f"--vector={glob}" for glob in globs)]
+    # This server accepts overlapping subjects, so in parallel one vector's stream could answer another's publish.
     with evening_server.running() as server:
-        assert main(["conform", "run", server.url, *flags]) == 0
+        assert main(["conform", "run", server.url, "--jobs", "1", *flags]) == 0
     assert json.loads(written.read_text()) == json.loads(stored.read_text())
 
 
