@@ -19,27 +19,27 @@ help: ## | list the targets
 	@awk -F ':.*## | *[|] ' '/^[a-z-]+:.*## / { printf "  make %-14s %-8s %s\n", $$1, $$2, $$3 }' Makefile
 	@echo "Times were measured in a fresh clone on two cores. Those of demo and test include creating .venv."
 
-demo: $(DEMO) ## ? | show the server, the simulator and the oracle
+demo: $(DEMO) ## 1 min | show the server, the simulator and the oracle
 	@$(BIN)/refjs demo
 
-test: $(CURRENT) ## ? | run the test suite; needs only Python and make
+test: $(CURRENT) ## 9 min | run the test suite; needs only Python and make
 	@$(TESTS) $(RERUNS) -m "not long and not slow and not interop"
 
-test-more: $(CURRENT) ## ? | run the long tests, and those that use optional tools (Go, SPIN, Node.js)
+test-more: $(CURRENT) ## 12 min | run the long tests, and those that use optional tools (Go, SPIN, Node.js)
 	@$(TESTS) $(RERUNS) --durations=20 -m "(long or peer or needs) and not slow and not interop"
 
-quick: $(CURRENT) ## ? | run only the tests that need no processes or sockets
+quick: $(CURRENT) ## | run only the tests that need no processes or sockets
 	@HYPOTHESIS_PROFILE=quick REFJS_GROUP_TRACES=12 $(TESTS) -q -m "not long and not slow and not flaky" $(QUICK)
 
-lint: $(CURRENT) ## ? | check ruff's rules and formatting
+lint: $(CURRENT) ## 1 s | check ruff's rules and formatting
 	@$(BIN)/ruff check .
 	@$(BIN)/ruff format --check .
 
-format: $(CURRENT) ## ? | apply ruff's fixes and formatting
+format: $(CURRENT) ## | apply ruff's fixes and formatting
 	@$(BIN)/ruff check --fix .
 	@$(BIN)/ruff format .
 
-types: $(CURRENT) ## ? | run mypy --strict on the source
+types: $(CURRENT) ## 19 s | run mypy --strict on the source
 	@echo "Checking types..."
 	@$(BIN)/mypy
 
@@ -47,29 +47,29 @@ types-all: $(CURRENT) ## | run mypy --strict on the tests and benchmarks as well
 	@echo "Checking types..."
 	@$(BIN)/mypy -p refjs -p sim -p tests -p benchmarks
 
-imports: $(CURRENT) ## ? | check that packages import only from lower layers
+imports: $(CURRENT) ## 1 s | check that packages import only from lower layers
 	@NO_COLOR=1 $(BIN)/lint-imports --no-logo
 
-interop: $(CURRENT) ## ? | run the official clients and the `nats` command against refjs and nats-server
+interop: $(CURRENT) ## | run the official clients and the `nats` command against refjs and nats-server
 	@$(BIN)/python -m pytest $(RERUNS) -m interop tests/interop tests/sim/pictures/test_report.py -rs
 
-matrix: $(CURRENT) ## ? | write build/matrix.md, which lists the tests that cover each rule
+matrix: $(CURRENT) ## | write build/matrix.md, which lists the tests that cover each rule
 	@$(BIN)/python -m tests.tools.matrix
 
 matrix-check: $(CURRENT)
 	@$(BIN)/python -m tests.tools.matrix --check
 
-compiled: $(CURRENT) ## ? | compile the core into build/compiled and run its tests there
+compiled: $(CURRENT) ## 8 min | compile the core into build/compiled and run its tests there
 	@$(BIN)/python -m benchmarks.compile_core --test
 
-determinism: $(CURRENT) ## ? | check that 1,000 simulated runs do not depend on the hash seed or the Python version
+determinism: $(CURRENT) ## | check that 1,000 simulated runs do not depend on the hash seed or the Python version
 	@REFJS_OTHER_PYTHON="$$($(BIN)/python -m tests.tools.other_python)" \
 	  $(BIN)/python -m pytest -v -rs tests/sim/test_determinism.py
 
-notebooks: $(CURRENT) ## ? | execute every notebook into build/notebooks
+notebooks: $(CURRENT) ## | execute every notebook into build/notebooks
 	@$(BIN)/python -m tests.tools.notebooks
 
-package-check: $(CURRENT) ## ? | build the package, install it into new environments and use it there
+package-check: $(CURRENT) ## | build the package, install it into new environments and use it there
 	@$(BIN)/python -m pytest -v -m slow tests/package
 
 readme-check: $(CURRENT) ## | run the README's commands in a fresh clone on a bare machine; SKIP="make test" omits one
