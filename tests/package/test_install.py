@@ -154,8 +154,8 @@ def check_the_three_commands(environment: Environment) -> None:
     """Run a simulation, start a server and check that server with the oracle, all outside the checkout."""
     assert "verdict: ok" in environment.succeed("refjs", "sim", "run", "leader_crash")
     with InstalledServer(environment) as server:
-        said = environment.succeed("refjs", "conform", "run", server.url, "--requirement", "STR-DUP-001", "--json", "-")
-    assert '"passed"' in said
+        environment.succeed("refjs", "conform", "run", server.url, "--requirement", "STR-DUP-001", "--json", "run.json")
+    assert '"verdict": "passed"' in (environment.project / "run.json").read_text()
 
 
 def files_of(wheel: Path) -> set[str]:
