@@ -21,6 +21,7 @@ from refjs.jetstream.api.stream_moves import is_placed_alike, why_it_stays
 from refjs.raft.node import Raft
 from refjs.raft.state import Role
 from refjs.replica.metadata_entries import AssignStream
+from refjs.types.capability import Capability
 from refjs.types.config import Placement, StorageKind, StreamConfig
 from refjs.types.peer_id import peer_id
 from refjs.types.plain import decode_stream_config
@@ -70,6 +71,18 @@ class GroupedClusterView(ClusterView):
         if assignment.move is not None:
             info.desired = _desired(assignment, group)
         return info
+
+    def understands(self, server: str, capability: Capability) -> bool:
+        return self._roster.understands(server, capability)
+
+    def all_understand(self, capability: Capability, group: str = "") -> bool:
+        known = self._logs.groups.get(group or META)
+        servers = [] if group else list(self._roster.others)
+        if known is not None:
+            servers += [*known.raft.members.everybody(), *known.wanted]
+        elif group:
+            return False
+        return all(self._roster.understands(server, capability) for server in servers)
 
     def leader_of(self, assignment: AssignStream) -> str:
         group = self._logs.groups.get(assignment.group)

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, TypeAlias, final
 
 from refjs.engine.events import Effect, Event
 from refjs.lazy_dataclass import dataclass
+from refjs.types.capability import ALL_CAPABILITIES, Capabilities
 from refjs.types.units import ServerId
 
 if TYPE_CHECKING:
@@ -51,6 +52,8 @@ class PeerFound:
     """The server ``peer`` has become reachable, either for the first time or after a disconnection."""
 
     peer: ServerId
+    capabilities: Capabilities = ALL_CAPABILITIES
+    """The capabilities that the server announced in its route handshake."""
 
 
 @final

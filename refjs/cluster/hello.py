@@ -8,13 +8,21 @@ parse.
 from __future__ import annotations
 
 import json
+from collections.abc import Sequence
 from typing import Final, final
 
 from refjs.lazy_dataclass import dataclass
+from refjs.types.capability import ALL_CAPABILITIES, REQUIRED_CAPABILITIES, Capabilities, Capability
 from refjs.wire.record import read_record
 
 PROTOCOL: Final = 2
-"""The version of the refjs route protocol. Servers with different versions cannot form a cluster."""
+"""The version of the refjs route protocol. Servers with different versions cannot form a cluster.
+
+A change that older servers can do without needs a new ``Capability``, not a new protocol version.
+"""
+
+_RELEASE_OF_0_1_0: Final = "2.15.1"
+"""The nats-server release that refjs 0.1.0 announces. Nothing else in its handshake distinguishes it from 0.2.0."""
 
 NOT_REFJS_TEXT: Final = "refjs forms clusters with refjs servers only, not with nats-server"
 
@@ -50,6 +58,8 @@ class Hello:
     password: str = ""
     auth_required: bool = False
     tls_required: bool = False
+    capabilities: Capabilities = ALL_CAPABILITIES
+    """The server's capabilities, without those that this version of refjs does not know."""
 
     def encode(self) -> bytes:
         """Encode the description as JSON, omitting empty and false fields."""
@@ -72,6 +82,7 @@ class Hello:
             "pass": self.password,
             "auth_required": self.auth_required,
             "tls_required": self.tls_required,
+            "refjs_capabilities": sorted([each.value for each in self.capabilities]),
         }
         said = {key: value for key, value in keys.items() if value}
         return json.dumps(said, separators=(",", ":"), ensure_ascii=False).encode("utf-8", "surrogateescape")
@@ -101,8 +112,16 @@ def parse_hello(text: bytes) -> Hello | None:
         password=given.text("pass"),
         auth_required=given.flag("auth_required"),
         tls_required=given.flag("tls_required"),
+        capabilities=_capabilities(given.texts("refjs_capabilities"), given.text("version")),
     )
     return None if given.failed else hello
+
+
+def _capabilities(announced: Sequence[str], release: str) -> Capabilities:
+    """Return a server's capabilities. refjs 0.1.0 and 0.2.0 announce none, so theirs are derived from ``release``."""
+    if announced:
+        return frozenset([each for each in Capability if each.value in announced])
+    return frozenset() if release == _RELEASE_OF_0_1_0 else frozenset({Capability.STORE_FORMAT_4})
 
 
 def why_not(ours: Hello, theirs: Hello) -> str:
@@ -113,6 +132,11 @@ def why_not(ours: Hello, theirs: Hello) -> str:
         return f"version {theirs.protocol} of refjs's route protocol is incompatible with version {ours.protocol}"
     if not theirs.server_id or not theirs.name or " " in theirs.name:
         return "a server must have an ID and a name without spaces"
+    if not theirs.capabilities >= REQUIRED_CAPABILITIES:
+        return (
+            f'server "{theirs.name}" runs a version of refjs that is too old to form a cluster with "{ours.name}"; '
+            "stop all servers that are older than 0.2.0 and upgrade them (see docs/upgrading.md)"
+        )
     if theirs.cluster != ours.cluster and not (ours.dynamic or theirs.dynamic):
         return f'Rejecting connection, cluster name "{theirs.cluster}" does not match "{ours.cluster}"'
     if theirs.name == ours.name and theirs.server_id != ours.server_id:

@@ -225,7 +225,7 @@ class Node:
         match event:
             case PeerFound():
                 self._interest.found(event.peer)  # the interest snapshot must precede all other messages
-                self._roster.found(event.peer)
+                self._roster.found(event.peer, event.capabilities)
             case PeerLost():
                 self._lose(event.peer, now)
             case ClusterBootstrapped():

@@ -7,6 +7,7 @@ from typing import Final, final
 
 from refjs.cluster.events import SendPeer
 from refjs.cluster.messages import ServerStatus
+from refjs.types.capability import ALL_CAPABILITIES, Capabilities, Capability
 from refjs.types.units import SECOND, Nanos, ServerId, next_beat
 
 STATUS_INTERVAL: Final[Nanos] = 2 * SECOND
@@ -18,7 +19,8 @@ SILENCE_MAX: Final[Nanos] = 5 * SECOND
 class Roster:
     """Tracks the status of the other servers and sends this server's status to them.
 
-    ``describe`` returns this server's current status. Outgoing messages are appended to ``outgoing``.
+    ``describe`` returns this server's current status. Outgoing messages are appended to ``outgoing``. The servers in
+    ``others`` are assumed to run this version of refjs until ``found`` reports their capabilities.
     """
 
     def __init__(
@@ -31,6 +33,7 @@ class Roster:
     ) -> None:
         self.me = me
         self.others: dict[ServerId, None] = dict.fromkeys(others)
+        self._capabilities: dict[str, Capabilities] = dict.fromkeys([me, *others], ALL_CAPABILITIES)
         self._describe = describe
         self._statuses: dict[ServerId, ServerStatus] = {}
         self._heard: dict[ServerId, Nanos] = {}
@@ -38,11 +41,11 @@ class Roster:
         """The time at which this server next sends its status."""
         self._last_sent = outgoing
 
-    def found(self, server: ServerId) -> None:
+    def found(self, server: ServerId, capabilities: Capabilities) -> None:
         """Add a newly reachable server, and send it this server's status."""
-        if server != self.me and server not in self.others:
-            self.others[server] = None
         if server != self.me:
+            self.others[server] = None
+            self._capabilities[server] = capabilities
             self._last_sent.append(SendPeer(server, self._describe()))
 
     def lost(self, server: ServerId) -> None:
@@ -66,6 +69,11 @@ class Roster:
     def status(self, server: ServerId) -> ServerStatus | None:
         """Return the latest status of ``server``, or None if it has never reported a status."""
         return self._describe() if server == self.me else self._statuses.get(server)
+
+    def understands(self, server: str, capability: Capability) -> bool:
+        """Return whether ``server`` announced ``capability`` when it last connected to this server."""
+        announced = self._capabilities.get(server)
+        return announced is not None and capability in announced
 
     def heard_at(self, server: ServerId) -> Nanos:
         """Return the time of the last status message from ``server``, or 0 if none is recorded."""

@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, TypeAlias, final
 
 from refjs.errors import table
 from refjs.errors.table import ApiError
+from refjs.types.capability import Capability
 from refjs.types.config import Placement, StreamConfig
 
 if TYPE_CHECKING:
@@ -44,6 +45,20 @@ class ClusterView(ABC):
     @abstractmethod
     def members(self, group: str) -> list[PeerInfo]:
         """Return the sorted member list of a Raft group, according to this server's local state."""
+
+    @abstractmethod
+    def understands(self, server: str, capability: Capability) -> bool:
+        """Return whether the server called ``server`` has ``capability``.
+
+        The answer is no if that server has not connected to this server since this server started.
+        """
+
+    @abstractmethod
+    def all_understand(self, capability: Capability, group: str = "") -> bool:
+        """Return whether all present and incoming members of a local Raft group have ``capability``.
+
+        Without ``group``, the question covers every known server, with or without JetStream.
+        """
 
     @abstractmethod
     def leader_of(self, assignment: AssignStream) -> str:
@@ -139,6 +154,12 @@ class SingleServer(ClusterView):
 
     def members(self, group: str) -> list[PeerInfo]:
         return []
+
+    def understands(self, server: str, capability: Capability) -> bool:
+        return True
+
+    def all_understand(self, capability: Capability, group: str = "") -> bool:
+        return True
 
     def leader_of(self, assignment: AssignStream) -> str:
         return ""

@@ -409,7 +409,7 @@ class Routes:
             known.close(DUPLICATE)
         where = f" ({route.address})" if route.address else ""
         route.log(Level.INFO, f"Route connection created{where} - Remote: {theirs.name}")
-        self._node.hear(PeerFound(ServerId(theirs.name)))
+        self._node.hear(PeerFound(ServerId(theirs.name), theirs.capabilities))
         self._learn(route)
         route.send(frames.hello_update(self._hello))
         self._refresh()

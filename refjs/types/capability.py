@@ -1,0 +1,27 @@
+"""The capabilities that cluster servers announce to each other, which make rolling upgrades safe (docs/upgrading.md).
+
+A server closes a route that carries an unknown frame, and it cannot apply an unknown log entry. Every new kind of frame
+or entry, and every new field in one, therefore needs a capability. Before code sends the new form, it must ask
+``ClusterView.understands`` or ``ClusterView.all_understand``, and use the old form if the answer is no.
+"""
+
+from __future__ import annotations
+
+from enum import Enum
+from typing import Final, TypeAlias
+
+
+class Capability(Enum):
+    """Something that a server can read. The value is sent in the route handshake, so it must never change."""
+
+    STORE_FORMAT_4 = "store-format-4"
+    """The frames, log entries and snapshots of refjs 0.2.0."""
+
+
+Capabilities: TypeAlias = frozenset[Capability]
+
+ALL_CAPABILITIES: Final[Capabilities] = frozenset(Capability)
+"""The capabilities of this version of refjs."""
+
+REQUIRED_CAPABILITIES: Final[Capabilities] = frozenset({Capability.STORE_FORMAT_4})
+"""The capabilities that this version uses without asking. A server that lacks one of them cannot join the cluster."""

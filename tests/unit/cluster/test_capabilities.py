@@ -1,0 +1,76 @@
+"""Servers announce their capabilities, and code can ask which servers have one."""
+
+from __future__ import annotations
+
+import json
+
+from refjs.cluster.events import PeerFound, PeerLost
+from refjs.cluster.hello import Hello, parse_hello, why_not
+from refjs.engine.cluster_view import ClusterView
+from refjs.types.capability import ALL_CAPABILITIES, Capability
+from refjs.types.units import ServerId
+from tests.support.cluster_net import ClusterNet, cluster
+
+FORMAT = Capability.STORE_FORMAT_4
+OURS = Hello("IDA", "a", "C")
+
+
+def _hello(**fields: object) -> Hello:
+    hello = parse_hello(
+        json.dumps({"server_id": "IDB", "server_name": "b", "cluster": "C", "refjs_routes": 2, **fields}).encode()
+    )
+    assert hello is not None
+    return hello
+
+
+def _view(net: ClusterNet, name: str) -> ClusterView:
+    return net.nodes[name].broker.engine.cluster_view
+
+
+def test_a_server_of_0_2_0_joins_with_the_capabilities_that_it_has() -> None:
+    """Version 0.2.0 announces no capabilities, and is known to read store format 4 and nothing newer."""
+    theirs = _hello(version="2.15.3")
+    assert theirs.capabilities == {FORMAT}
+    assert why_not(OURS, theirs) == ""
+
+
+def test_a_server_of_0_1_0_is_refused_with_the_remedy() -> None:
+    """Version 0.1.0 cannot read the log entries of store format 4, so its route is refused."""
+    reason = why_not(OURS, _hello(version="2.15.1"))
+    assert reason.startswith('server "b" runs a version of refjs that is too old to form a cluster with "a"')
+    assert "docs/upgrading.md" in reason
+
+
+def test_capabilities_of_a_later_version_are_ignored() -> None:
+    """A server that announces an unknown capability may join."""
+    theirs = _hello(refjs_capabilities=[*(each.value for each in Capability), "from-a-later-version"])
+    assert theirs.capabilities == ALL_CAPABILITIES
+    assert why_not(OURS, theirs) == ""
+
+
+def test_a_server_has_the_capabilities_of_its_latest_handshake() -> None:
+    """Capabilities are remembered while a server is down and replaced when it reconnects."""
+    net = cluster()
+    view = _view(net, "n1")
+    net.step("n1", PeerLost(ServerId("n2")))
+    assert view.understands("n2", FORMAT)
+    net.step("n1", PeerFound(ServerId("n2"), frozenset()))
+    assert not view.understands("n2", FORMAT)
+    assert not view.all_understand(FORMAT)
+    net.step("n1", PeerFound(ServerId("n2")))
+    assert view.all_understand(FORMAT)
+    assert not view.understands("never-seen", FORMAT)
+
+
+def test_only_the_members_of_a_group_count() -> None:
+    """A server without a capability holds back only the groups that it is in or is about to join."""
+    net = cluster()
+    net.connect("n1").api("STREAM.CREATE.S", {"name": "S", "num_replicas": 2})
+    leader = net.elect("/S")
+    group, view = net.groups("/S")[leader], _view(net, leader)
+    (outsider,) = set(net.names) - set(group.raft.peers)
+    net.step(leader, PeerFound(ServerId(outsider), frozenset()))
+    assert view.all_understand(FORMAT, group.name)
+    group.wanted = (*group.raft.peers, ServerId(outsider))
+    assert not view.all_understand(FORMAT, group.name)
+    assert not view.all_understand(FORMAT, "a group on other servers")
