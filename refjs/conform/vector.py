@@ -351,18 +351,28 @@ class Vector:
         """The highest level of server control that a step needs, or None if a client connection is enough."""
         if self.servers:
             return Need.CLUSTER
-        operations = list(_operations(self.steps))
+        operations = self.operations
         if any(not isinstance(each, Stop | Start) and each.config is not None for each in operations):
             return Need.CONFIGURATION
         return Need.RESTART if operations else None
 
+    @property
+    def flat_steps(self) -> list[Single]:
+        """The steps, with each ``repeat`` replaced by one copy of its steps."""
+        return list(_flattened(self.steps))
 
-def _operations(steps: list[Step]) -> Iterator[Operation]:
+    @property
+    def operations(self) -> list[Operation]:
+        """The steps that require control over the server process."""
+        return [step for step in _flattened(self.steps) if isinstance(step, Operation)]
+
+
+def _flattened(steps: list[Step]) -> Iterator[Single]:
     for step in steps:
-        if isinstance(step, Operation):
+        if isinstance(step, Repeat):
+            yield from _flattened(step.steps)
+        else:
             yield step
-        elif isinstance(step, Repeat):
-            yield from _operations(step.steps)
 
 
 # ------------------------------------------------------------------------------------------------------- reading
