@@ -12,7 +12,7 @@ from refjs.types.units import SECOND, Nanos
 @final
 @dataclass(frozen=True, slots=True)
 class LeafOptions:
-    """The advertised address and the authentication settings of the leaf node listener."""
+    """The settings of the leaf node listener, and the keepalive settings of all leaf node connections."""
 
     host: str = ""
     port: int = 0
@@ -27,6 +27,10 @@ class LeafOptions:
     isolate: bool = False
     tls_required: bool = False
     tls_verify: bool = False
+    ping_interval: Nanos = 0
+    """The interval between PINGs on inbound and outbound connections, or 0 for the server-wide interval."""
+    ping_max: int = 0
+    """The number of unanswered PINGs that makes a connection stale, or 0 for the server-wide number."""
 
 
 @final

@@ -187,6 +187,9 @@ class LeafConfig:
     isolate_leafnode_interest: bool = False
     write_deadline: Nanos = 0
     """The write deadline for leaf node connections, or 0 to use the same deadline as for clients."""
+    ping_interval: Nanos = 0
+    ping_max: int = 0
+    """If ``ping_interval`` or ``ping_max`` is not positive, the server-wide setting applies."""
 
 
 @final

@@ -106,7 +106,7 @@ class LeafInfo:
         """The subjects that the leaf node may publish to."""
         self.urls: list[str] = []
         self.is_leaf_port = True
-        """Whether the INFO came from a leaf node listener, which is indicated by the ``leafnode_urls`` field."""
+        """Whether the INFO came from a leaf node listener (LEAF-CON-006)."""
 
     def encode(self) -> bytes:
         """Return the INFO JSON, with its keys in nats-server's order [observed 2.15.1]."""
@@ -167,7 +167,7 @@ def parse_info(text: bytes) -> LeafInfo | None:
     info.account_is_system = given.flag("acc_is_sys")
     info.imports = _subjects(given.record("import"))
     info.exports = _subjects(given.record("export"))
-    info.is_leaf_port = given.has("leafnode_urls")
+    info.is_leaf_port = info.client_id != 0 and (given.flag("info_on_connect") or given.has("leafnode_urls"))
     info.urls = given.texts("leafnode_urls")
     return None if given.failed else info
 

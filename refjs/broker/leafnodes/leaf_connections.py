@@ -14,7 +14,7 @@ from refjs.account.connection_kind import ConnectionKind, TlsState
 from refjs.account.verdict import Admitted, LoginRefused, Undecided
 from refjs.broker.clients.authenticator import Authenticator
 from refjs.broker.leafnodes.leafnode_link import LeafLink, Neighbour
-from refjs.broker.leafnodes.leafnode_login import LeafLogins
+from refjs.broker.leafnodes.leafnode_login import CLUSTER_WITH_SPACES, SAME_CLUSTER, LeafLogins
 from refjs.broker.leafnodes.leafnode_permissions import stays_here
 from refjs.broker.leafnodes.loop_detection import ERROR_TEXT, RETRY_DELAY, LoopDetection
 from refjs.engine.closed_connections import STALE, reason_of
@@ -113,9 +113,10 @@ class LeafConnections:
     def retry_after(self, connection: Connection) -> Nanos:
         """Return the extra delay before reconnecting to a hub.
 
-        The extra delay applies after a leaf node loop or a version error, because an immediate retry would fail again.
+        The extra delay applies after a loop, a cluster name clash or a version error, because an immediate retry would
+        fail again.
         """
-        if connection.closing.startswith(ERROR_TEXT):
+        if connection.closing.startswith((ERROR_TEXT, SAME_CLUSTER)):
             return RETRY_DELAY
         return OLD_VERSION_DELAY if connection.closing.startswith(_OLD_VERSION_TEXT) else 0
 
@@ -349,9 +350,13 @@ class LeafConnections:
             )
 
     def _log_remote_error(self, connection: Connection, text: str) -> None:
-        """Log an error from the remote server. A loop or version error also delays the next reconnect attempt."""
+        """Log an error from the remote server. Some errors also delay the next reconnect attempt."""
         self._log(Level.ERROR, connection, f"Leafnode Error '{text}'")
         if text.startswith(ERROR_TEXT):
+            connection.closing = text
+        elif text == SAME_CLUSTER:
+            why = "Leafnode connection dropped with same cluster name error"
+            self._log(Level.ERROR, connection, f"{why}. Delaying attempt to reconnect for 30s")
             connection.closing = text
         elif text.startswith(_OLD_VERSION_TEXT):
             why = "Leafnode connection dropped due to minimum version requirement"
@@ -406,7 +411,7 @@ class LeafConnections:
             connection.fail("Authentication Timeout")
         elif ends is not None and ends <= self._engine.now:
             connection.fail("User Authentication Expired")
-        elif connection.pings_out >= self._engine.options.ping_max:
+        elif connection.pings_out >= (self._engine.options.leaf.ping_max or self._engine.options.ping_max):
             connection.fail(STALE)
         else:
             self.ping(connection)
@@ -416,13 +421,15 @@ class LeafConnections:
         connection.pings_out += 1
         connection.pinged = self._engine.now
         connection.out.append(encode.PING)
-        self._set_timer(connection, self._engine.options.ping_interval)
+        self._set_timer(connection, self._engine.options.leaf.ping_interval or self._engine.options.ping_interval)
 
     def reason(self, connection: Connection) -> str:
         """Return the close reason that monitoring shows for a leaf node connection."""
         text = connection.closing
-        if text.startswith((ERROR_TEXT, "Permissions Violation")):
+        if text.startswith((ERROR_TEXT, "Permissions Violation", CLUSTER_WITH_SPACES)):
             return "Protocol Violation"
+        if text == SAME_CLUSTER:
+            return "Cluster Names Identical"
         return "Minimum Version Required" if text.startswith(_OLD_VERSION_TEXT) else reason_of(text)
 
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import final
+from typing import Final, final
 
 from refjs.account.account import Account
 from refjs.account.connection_kind import ConnectionKind
@@ -22,6 +22,9 @@ from refjs.types.units import ConnId
 from refjs.wire import encode
 from refjs.wire.connect import parse_connect
 from refjs.wire.leaf_info import UNCOMPRESSED, LeafConnect, LeafInfo, parse_leaf_connect
+
+SAME_CLUSTER: Final = "remote leafnode has same cluster name"
+CLUSTER_WITH_SPACES: Final = "cluster name cannot contain spaces"
 
 
 @final
@@ -123,11 +126,15 @@ class LeafLogins:
         return LoginRefused(verdict.text, verdict.reason or f"authentication error{who(connection.options)}")
 
     def _mistaken(self, said: LeafConnect) -> LoginRefused | None:
-        """Return a rejection if the peer is not a leaf node or its version is too old (LEAF-CON-006, LEAF-CON-008)."""
+        """Return a rejection if the peer is not an acceptable leaf node (LEAF-CON-006, LEAF-CON-008, LEAF-CON-010)."""
         if said.gateway:
             return _refuse_and_log(f'Rejecting connection from gateway "{said.gateway}" on the leafnode port')
         if said.lang:
             return _refuse_and_log("attempted to connect to leaf node port")
+        if " " in said.cluster:
+            return _refuse_and_log(CLUSTER_WITH_SPACES)
+        if said.cluster and said.cluster == self._engine.options.cluster_name:
+            return _refuse_and_log(SAME_CLUSTER)
         wanted = self._engine.options.leaf.min_version
         if wanted and _numbers(said.version) < _numbers(wanted):
             return _refuse_and_log(f'connection rejected since minimum version required is "{wanted}"')

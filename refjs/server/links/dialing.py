@@ -1,13 +1,50 @@
-"""Formats errors from outbound connection attempts to match nats-server's log."""
+"""The parts of dialing that routes and leaf node remotes share: TLS server names and error texts."""
 
 from __future__ import annotations
 
+import ipaddress
 import os
 import socket
 import ssl
+from collections.abc import Awaitable, Callable, Iterable
+from typing import Final, TypeVar
 
 from refjs.server.layers.tls import failure_text
 from refjs.types.quoting import go_quote
+
+_T = TypeVar("_T")
+_NAME_MISMATCH: Final = (62, 64)
+"""OpenSSL's verification codes for a certificate that lacks the expected host name or IP address."""
+
+
+def tls_names(host: str, configured: Iterable[str]) -> list[str]:
+    """Return the names that the certificate of the server at ``host`` may have, in the order in which to try them.
+
+    Servers advertise IP addresses, but certificates usually list host names only. A server at an IP address may
+    therefore also present a certificate for one of the ``configured`` host names (CFG-CLS-002).
+    """
+    if not _is_address(host):
+        return [host]
+    return [*dict.fromkeys(name for name in configured if name and not _is_address(name)), host]
+
+
+def _is_address(host: str) -> bool:
+    try:
+        ipaddress.ip_address(host)
+    except ValueError:
+        return False
+    return True
+
+
+async def with_any_name(names: list[str], connect: Callable[[str], Awaitable[_T]]) -> _T:
+    """Call ``connect`` with each TLS server name in turn, until the server's certificate matches one."""
+    for name in names[:-1]:
+        try:
+            return await connect(name)
+        except ssl.SSLCertVerificationError as error:
+            if error.verify_code not in _NAME_MISMATCH:
+                raise
+    return await connect(names[-1])
 
 
 def why_not_reached(host: str, where: str, error: Exception) -> str:

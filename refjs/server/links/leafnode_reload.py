@@ -39,6 +39,8 @@ _FIXED: Final[tuple[tuple[str, Callable[[LeafConfig], str]], ...]] = (
     ("ReconnectInterval", lambda c: format_duration(c.reconnect)),
     ("MinVersion", lambda c: c.min_version),
     ("IsolateLeafnodeInterest", lambda c: go_flag(c.isolate_leafnode_interest)),
+    ("PingInterval", lambda c: format_duration(c.ping_interval)),
+    ("MaxPingsOut", lambda c: str(c.ping_max)),
 )
 _FIXED_OF_REMOTES: Final[tuple[tuple[str, Callable[[LeafRemote], str]], ...]] = (
     ("Credentials", lambda r: r.credentials),

@@ -8,6 +8,7 @@ import os
 import random
 import re
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Final, final
 
@@ -22,7 +23,7 @@ from refjs.server.layers import websocket_client
 from refjs.server.layers.tls import TlsConfigError, client_context
 from refjs.server.layers.tls_client import TlsClientLayer
 from refjs.server.layers.transport import Upper
-from refjs.server.links.dialing import why_not_reached
+from refjs.server.links.dialing import tls_names, why_not_reached, with_any_name
 from refjs.server.links.leafnode_connection import HubConnection
 from refjs.server.listen import StartError, at, split_address
 from refjs.server.options import LeafRemote, TlsConfig
@@ -109,9 +110,10 @@ class Urls:
 
     def __init__(self, remote: LeafRemote) -> None:
         """Parse the configured URLs. Raise ``StartError`` if a URL is invalid."""
-        self._known = [_read_url(url) for url in remote.urls]
+        self.configured = [_read_url(url) for url in remote.urls]
         if not remote.no_randomize:
-            random.shuffle(self._known)
+            random.shuffle(self.configured)
+        self._known = list(self.configured)
         self._ignores_discovered = remote.ignore_discovered_servers
         self._last = -1
 
@@ -121,14 +123,23 @@ class Urls:
         return self._known[self._last]
 
     def learn(self, addresses: list[str]) -> None:
-        """Add the addresses that the hub advertises, using the same credentials as the configured URL."""
-        if self._ignores_discovered:
+        """Replace the discovered URLs with the addresses that the hub now advertises.
+
+        A discovered URL has the scheme and the credentials of a configured URL. The hub advertises its leaf node
+        ports, so a remote that uses WebSocket ignores the addresses.
+        """
+        if self._ignores_discovered or not addresses or self.configured[0].scheme in _WEB:
             return
-        known = {where(url) for url in self._known}
-        for address in addresses:
+        current = self._known[self._last] if self._last >= 0 else None
+        known = {where(url) for url in self.configured}
+        discovered: list[Url] = []
+        for address in dict.fromkeys(addresses):
             host, port = split_address(address, DEFAULT_LEAF_PORT)
             if at(host, port) not in known:
-                self._known.append(replace(self._known[0], host=host, port=port))
+                discovered.append(replace(self.configured[0], host=host, port=port))
+        self._known = self.configured + discovered
+        if self._last >= len(self.configured):
+            self._last = self._known.index(current) if current in discovered else len(self.configured) - 1
 
 
 def _read_url(text: str) -> Url:
@@ -190,14 +201,15 @@ class HubRemote:
             self._node.log.write(Level.DEBUG, f'Trying to connect as leafnode to remote server on "{where(url)}"')
             retry_after: Nanos = 0
             try:
-                self._connection = await self._connect(url)
+                names = tls_names(url.host, [each.host for each in self._urls.configured])
+                self._connection = await with_any_name(names, partial(self._connect, url))
                 retry_after = await self._connection.over
             except (TimeoutError, OSError, OverflowError, CredentialsError, TlsConfigError) as error:
                 self._report(url, error)
             wait = max(retry_after, self._reconnect) / SECOND
             await asyncio.sleep(wait * (1 + _JITTER * random.random()))  # noqa: S311 - jitter only
 
-    async def _connect(self, url: Url) -> HubConnection:
+    async def _connect(self, url: Url, tls_name: str) -> HubConnection:
         """Connect to the hub, reply to its INFO, and return the connection."""
         connection = HubConnection(self._node)
         upper: Upper = connection
@@ -209,28 +221,28 @@ class HubRemote:
         await asyncio.get_running_loop().create_connection(lambda: layer, url.host, _port(url))
         try:
             if self._handshake_first(url):
-                await self._secure(layer, url)
+                await self._secure(layer, tls_name)
             upper.greet(layer.state)
-            await self._greet(connection, layer, url)
+            await self._greet(connection, layer, url, tls_name)
         except BaseException:
             connection.close("Read Error")
             raise
         return connection
 
-    async def _greet(self, connection: HubConnection, layer: TlsClientLayer, url: Url) -> None:
+    async def _greet(self, connection: HubConnection, layer: TlsClientLayer, url: Url, tls_name: str) -> None:
         """Wait for the hub's INFO, upgrade to TLS if required, and hand the connection to the broker."""
         info = await asyncio.wait_for(connection.greeting, self._remote.first_info_timeout / SECOND)
         options = self._credentials.sign(url, info.nonce)
         if layer.state is None and self._wants_tls(url, info):
-            await self._secure(layer, url)
+            await self._secure(layer, tls_name)
         self._attempts = 0
         self._urls.learn(info.urls)
         connection.learn = self._urls.learn
         connection.join(options, info, layer.state)
 
-    async def _secure(self, layer: TlsClientLayer, url: Url) -> None:
+    async def _secure(self, layer: TlsClientLayer, tls_name: str) -> None:
         config = self._remote.tls if self._remote.tls is not None else TlsConfig()
-        await asyncio.wait_for(layer.secure(client_context(config), url.host), config.timeout / SECOND)
+        await asyncio.wait_for(layer.secure(client_context(config), tls_name), config.timeout / SECOND)
 
     def _handshake_first(self, url: Url) -> bool:
         config = self._remote.tls

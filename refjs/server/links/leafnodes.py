@@ -76,6 +76,8 @@ class LeafNodes:
             isolate=config.isolate_leafnode_interest,
             tls_required=tls is not None,
             tls_verify=tls is not None and (tls.verify or tls.verify_and_map),
+            ping_interval=max(config.ping_interval, 0),
+            ping_max=max(config.ping_max, 0),
         )
 
     async def open(self, node: EventLoop, log: Log) -> None:

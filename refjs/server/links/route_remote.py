@@ -11,7 +11,7 @@ from refjs.cluster.frames import refusal
 from refjs.cluster.hello import NOT_REFJS_TEXT, Hello, why_not
 from refjs.server.layers.tls import TlsConfigError, client_context
 from refjs.server.layers.tls_client import TlsClientLayer
-from refjs.server.links.dialing import why_not_reached
+from refjs.server.links.dialing import tls_names, why_not_reached, with_any_name
 from refjs.server.links.route_connection import DUPLICATE, DialedRoute, RouteCluster
 from refjs.server.listen import at
 from refjs.server.options import ClusterConfig, TlsConfig
@@ -95,20 +95,26 @@ class RouteRemote:
     async def _attempt(self) -> None:
         """Make one connection attempt, and return when the attempt fails or the connection closes."""
         self._keeper.log.write(Level.DEBUG, f"Trying to connect to route on {where(self.url)}")
+        names = tls_names(self.url.host, [read_route(text).host for text in self.config.routes])
+        try:
+            await with_any_name(names, self._hold_route)
+        except (TimeoutError, OSError, OverflowError, TlsConfigError) as error:
+            self._report(error)
+
+    async def _hold_route(self, tls_name: str) -> None:
+        """Open a route, and return when it is rejected as a duplicate or closes."""
         route = DialedRoute(self._keeper)
         route.configured = self.configured
         route.address = where(self.url)
         try:
-            if await self._connect(route):
+            if await self._connect(route, tls_name):
                 self._attempts = 0
                 await route.over
-        except (TimeoutError, OSError, OverflowError, TlsConfigError) as error:
-            self._report(error)
         finally:
             if route.number and not route.joined:  # An accepted route stays open even if this task is cancelled.
                 route.close("Client Closed")
 
-    async def _connect(self, route: DialedRoute) -> bool:
+    async def _connect(self, route: DialedRoute, tls_name: str) -> bool:
         """Dial the peer and return whether the route was accepted. A duplicate route is not accepted."""
         layer = TlsClientLayer(route)
         host, port = self.url.host, self.url.port or DEFAULT_ROUTE_PORT
@@ -129,7 +135,7 @@ class RouteRemote:
             return False
         if theirs.tls_required:
             config = self.config.tls or TlsConfig()
-            await asyncio.wait_for(layer.secure(client_context(config), host), config.timeout / SECOND)
+            await asyncio.wait_for(layer.secure(client_context(config), tls_name), config.timeout / SECOND)
         user, password = self.url.user, self.url.password or ""
         mine = (user, password) if user else (self.config.user, self.config.password)
         route.answer(replace(ours, user=mine[0], password=mine[1]), theirs)

@@ -56,6 +56,8 @@ def leafnodes(value: Value | None, notes: Notes) -> LeafConfig | None:
         compression=compression(block),
         isolate_leafnode_interest=block.flag("isolate_leafnode_interest", "isolate"),
         write_deadline=block.duration("write_deadline"),
+        ping_interval=block.duration("ping_interval"),
+        ping_max=block.integer("ping_max"),
     )
     block.finish()
     return config

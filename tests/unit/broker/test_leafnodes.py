@@ -391,3 +391,47 @@ def test_a_leaf_whose_user_goes_goes_too() -> None:
     assert here.other is None
     assert "Leafnode connection closed: Credentials Revoked - Remote: leaf" in hub.log[-1]
     assert leaf.log[-1].endswith("Remote: hub")
+
+
+@pytest.mark.req("LEAF-CON-006")
+def test_a_leaf_connects_to_a_hub_that_advertises_no_urls() -> None:
+    """A hub with ``no_advertise`` sends no ``leafnode_urls``, and its port is still a leaf node port."""
+    net = Net()
+    hub, leaf = net.server("hub", leaf=replace(OF_LEAF_PORT, urls=())), net.server("leaf")
+    here, _ = net.join(leaf, hub)
+    assert b"leafnode_urls" not in here.seen
+    assert (here.closed, len(leaf.broker.leafnodes.links)) == ("", 1)
+
+
+@pytest.mark.req("LEAF-CON-010")
+@pytest.mark.parametrize(
+    ("cluster", "error", "reason", "delay"),
+    [
+        ("east", b"remote leafnode has same cluster name", "Cluster Names Identical", 30 * SECOND),
+        ("a b", b"cluster name cannot contain spaces", "Protocol Violation", 0),
+    ],
+)
+def test_a_leaf_needs_a_cluster_name_of_its_own(cluster: str, error: bytes, reason: str, delay: int) -> None:
+    """The hub refuses a leaf whose cluster name equals its own or contains a space."""
+    net = Net()
+    hub, leaf = net.server("hub"), net.server("leaf")
+    hub.broker.options.cluster_name, leaf.broker.options.cluster_name = "east", cluster
+    here, there = net.join(leaf, hub)
+    assert crossed(here) == [b"-ERR '%b'" % error]
+    assert (there.closed, leaf.broker.leafnodes.links) == (reason, {})
+    assert any("Delaying attempt to reconnect for 30s" in line for line in leaf.log) == bool(delay)
+
+
+@pytest.mark.req("LEAF-CON-011")
+@pytest.mark.parametrize("impatient", ["hub", "leaf"])
+def test_leaf_connections_have_their_own_ping_settings(impatient: str) -> None:
+    """``ping_interval`` and ``ping_max`` of the leafnodes block apply to inbound and outbound connections."""
+    net, quick = Net(), replace(OF_LEAF_PORT, ping_interval=SECOND, ping_max=3)
+    hub, leaf = (net.server(name, leaf=quick if name == impatient else OF_LEAF_PORT) for name in ("hub", "leaf"))
+    here, there = net.join(leaf, hub)
+    watcher, silent = (there, here) if impatient == "hub" else (here, there)
+    silent.mute = True
+    net.pass_time(3 * SECOND, hub, leaf)
+    assert not watcher.closed
+    net.pass_time(SECOND, hub, leaf)
+    assert watcher.closed == "Stale Connection"

@@ -40,11 +40,30 @@ def test_what_a_hub_tells_of_itself_is_learned_once() -> None:
     urls = Urls(LeafRemote(TWO, no_randomize=True))
     urls.learn(["one:7000", "three:7001"])
     urls.learn(["three:7001"])
+    urls.learn([])
     assert turns(urls, 4) == ["one:7000", "two:7422", "three:7001", "one:7000"]
     assert [urls.next() for _ in range(2)][1] == Url("nats-leaf", "three", 7001, "u", "p")
     deaf = Urls(LeafRemote(TWO, no_randomize=True, ignore_discovered_servers=True))
     deaf.learn(["three:7001"])
     assert turns(deaf, 3) == ["one:7000", "two:7422", "one:7000"]
+
+
+@pytest.mark.req("LEAF-RMT-001")
+def test_a_server_that_left_the_hub_is_forgotten() -> None:
+    """Addresses of replaced hub servers do not pile up and delay reconnection, and no remaining address is skipped."""
+    urls = Urls(LeafRemote(("nats://seed",)))
+    urls.learn(["old:1", "kept:2"])
+    assert turns(urls, 3) == ["seed:7422", "old:1", "kept:2"]
+    urls.learn(["kept:2", "new:3"])
+    assert turns(urls, 3) == ["new:3", "seed:7422", "kept:2"]
+
+
+@pytest.mark.req("LEAF-RMT-001", "LEAF-CON-009")
+def test_a_websocket_remote_ignores_advertised_leaf_ports() -> None:
+    """The advertised addresses do not speak WebSocket."""
+    urls = Urls(LeafRemote(("ws://web",)))
+    urls.learn(["hub:7422"])
+    assert turns(urls, 2) == ["web:80", "web:80"]
 
 
 @pytest.mark.req("LEAF-RMT-001")
