@@ -1,4 +1,4 @@
-"""Servers in this process follow the nats-server that is here, too."""
+"""Fixtures of the differential tests: the release that refjs announces, and the layouts (docs/layouts.md)."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ from collections.abc import Iterator
 
 import pytest
 
+from tests.differential.layouts.catalogue import FAMILIES, LAYOUTS, Layout, chosen, marks_of
+from tests.differential.layouts.pool import Pool, Servers
 from tests.released_server import followed
 
 
@@ -15,3 +17,44 @@ def _same_release() -> Iterator[None]:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("refjs.server.server.DEFAULT", followed())
         yield
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    """Run each case of a test that uses ``servers`` in its own choice of layouts."""
+    if "_pool" not in metafunc.fixturenames:
+        return
+    marker = metafunc.definition.get_closest_marker("layouts") or pytest.mark.layouts.mark
+    ci = marker.kwargs.get("ci", "")
+    # ``parametrize`` forms a product with all existing cases, so it is given one case at a time.
+    cases, expanded = metafunc._calls, []
+    for case in cases or [None]:
+        metafunc._calls = [] if case is None else [case]
+        layouts = chosen(metafunc.definition.name + ("" if case is None else case.id), marker.args or FAMILIES, ci)
+        metafunc.parametrize("layout", [pytest.param(each, id=each.name, marks=marks_of(each, ci)) for each in layouts])
+        expanded += metafunc._calls
+    metafunc._calls = expanded
+
+
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    """Move the tests with several servers to the end, grouped by layout, so that they can share running servers."""
+    ranks = {layout: rank for rank, layout in enumerate(LAYOUTS)}
+
+    def rank(item: pytest.Item) -> int:
+        layout = item.callspec.params.get("layout") if hasattr(item, "callspec") else None
+        return ranks[layout] if isinstance(layout, Layout) else 0
+
+    items.sort(key=rank)
+
+
+@pytest.fixture(scope="package")
+def _pool() -> Iterator[Pool]:
+    pool = Pool()
+    yield pool
+    pool.close()
+
+
+@pytest.fixture
+def servers(layout: Layout, _pool: Pool) -> Servers:
+    """Starts nats-server and refjs in the test's layout."""
+    return Servers(layout, _pool)

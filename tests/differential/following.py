@@ -15,6 +15,13 @@ from tests.released_server import followed
 _ROOTS: Final = (Path(refjs.__file__).resolve().parent.parent, Path(__file__).resolve().parent.parent.parent)
 
 
+def environment() -> dict[str, str]:
+    """Return the environment for a refjs process, which can import refjs and the tests and may cache bytecode."""
+    variables = {**os.environ, "PYTHONPATH": os.pathsep.join(map(str, _ROOTS))}
+    variables.pop("PYTHONDONTWRITEBYTECODE", None)
+    return variables
+
+
 @final
 class FollowingServer(ServerProcess):
     """``refjs serve`` for comparisons with the nats-server that is here: it names the same release."""
@@ -26,7 +33,4 @@ class FollowingServer(ServerProcess):
         return [sys.executable, "-m", *serve]
 
     def environment(self) -> dict[str, str]:
-        """Return our own environment, in which refjs and the tests are found; bytecode is kept."""
-        environment = {**os.environ, "PYTHONPATH": os.pathsep.join(map(str, _ROOTS))}
-        environment.pop("PYTHONDONTWRITEBYTECODE", None)
-        return environment
+        return environment()

@@ -8,8 +8,8 @@ from typing import Final, TypeAlias
 
 import pytest
 
-from refjs.testing.peer import RealServer, ServerProcess
-from tests.differential.following import FollowingServer
+from tests.differential.layouts.deployment import Deployment
+from tests.differential.layouts.pool import Servers
 from tests.support.requester import Json, Requester
 
 pytestmark = pytest.mark.peer
@@ -114,9 +114,9 @@ STEPS: Final[list[Step]] = [
 ]
 
 
-def conversation(server: ServerProcess) -> list[str]:
+def conversation(server: Deployment) -> list[str]:
     """Return the answers of a server to all the steps, without what is its own."""
-    with server as process, Requester((process.host, process.port)) as requester:
+    with Requester((server.host, server.port)) as requester:
         return [impersonal(requester.request(subject(endpoint), body)) for endpoint, body in STEPS]
 
 
@@ -138,9 +138,10 @@ def impersonal(answer: bytes) -> str:
     "STR-PRG-008", "STR-MGET-003", "STR-MDEL-002", "STR-MDEL-003", "CON-API-009", "CON-API-010", "CON-API-012",
     "CON-API-013", "STR-CLU-001", "CON-CFG-036", "ERR-10010", "ERR-10026", "ERR-10058", "ERR-10109",
 )  # fmt: skip
-def test_the_whole_api() -> None:
+def test_the_whole_api(servers: Servers) -> None:
     """Step by step both servers send the same answer, and at the end they have counted the same requests and errors."""
-    theirs, ours = conversation(RealServer(jetstream=True)), conversation(FollowingServer(jetstream=True))
+    with servers.pair() as pair:
+        theirs, ours = map(conversation, pair)
     different = [
         (endpoint, body, "real", real, "refjs", own)
         for (endpoint, body), real, own in zip(STEPS, theirs, ours, strict=True)

@@ -12,8 +12,8 @@ from nats.aio.client import Client
 from nats.aio.msg import Msg
 from nats.aio.subscription import Subscription
 
-from refjs.testing.peer import RealServer, ServerProcess
-from tests.differential.following import FollowingServer
+from tests.differential.layouts.deployment import Deployment
+from tests.differential.layouts.pool import Servers
 
 pytestmark = pytest.mark.peer
 
@@ -47,7 +47,7 @@ async def _quiet(_: Exception) -> None:
     """Let the client's own report of an error pass."""
 
 
-async def _connect(server: ServerProcess, user: str) -> Client:
+async def _connect(server: Deployment, user: str) -> Client:
     return await nats.connect(server.url, user=user, password="p", name=user, error_cb=_quiet, allow_reconnect=False)
 
 
@@ -74,7 +74,7 @@ async def _drain(subscription: Subscription) -> int:
     return count
 
 
-async def _play(server: ServerProcess) -> Seen:
+async def _play(server: Deployment) -> Seen:
     publisher, receiver, other, shy = [await _connect(server, user) for user in ("a", "a", "b", "shy")]
     reported: asyncio.Queue[Msg] = asyncio.Queue()
     for client in (publisher, other):
@@ -114,11 +114,9 @@ async def _play(server: ServerProcess) -> Seen:
 
 
 @pytest.mark.req("PRO-TRC-001", "CFG-TOP-006")
-def test_both_servers_trace_alike() -> None:
+def test_both_servers_trace_alike(servers: Servers) -> None:
     """A trace tells who published, what was mapped, which account, stream and subscriber got it, or why none did."""
-    with RealServer(config=CONFIG) as real:
-        there = asyncio.run(_play(real))
-    with FollowingServer(config=CONFIG) as ours:
-        here = asyncio.run(_play(ours))
+    with servers.pair(CONFIG) as pair:
+        there, here = (asyncio.run(_play(each)) for each in pair)
     for ours_of, real_of in zip(here, there, strict=True):
         assert ours_of == real_of

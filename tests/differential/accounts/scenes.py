@@ -19,6 +19,8 @@ from refjs.testing.peer import RealServer
 from refjs.testing.virtual import VirtualClient, VirtualServer
 from refjs.types.units import MILLISECOND, SECOND
 from tests.differential.accounts.accounts_config import config_text
+from tests.differential.layouts.deployment import Deployment
+from tests.differential.layouts.pool import Servers
 from tests.released_server import followed
 
 _TIMEOUT_SECONDS: Final = 30.0
@@ -194,9 +196,9 @@ class _RealSpeaker(Speaker):
 
 @final
 class RealStage(Stage):
-    """The released server on the accounts of ``security``."""
+    """Server processes in real time."""
 
-    def __init__(self, server: RealServer, pause: float) -> None:
+    def __init__(self, server: RealServer | Deployment, pause: float) -> None:
         self._pause = pause
         self._address = (server.host, server.port)
 
@@ -254,22 +256,27 @@ class VirtualStage(Stage):
 
 
 def play_both(
+    servers: Servers,
     security: SecurityConfig,
     lines: Sequence[str],
     pause: float = 0.0,
     domain: str = "",
     shown: Callable[[list[str]], list[str]] = list,
 ) -> tuple[list[str], list[str]]:
-    """Return what is ``shown`` of a scene on refjs and on the released server, both of JetStream's ``domain``.
+    """Return what is ``shown`` of a scene on refjs and on nats-server, both with the JetStream domain ``domain``.
 
-    After each line the latter gets ``pause`` seconds for what it says by itself: nothing tells when that is done.
-    Where the two differ it plays the scene again, ever more slowly: a busy machine may have kept it from being in time.
+    A standalone refjs runs in virtual time. A server process gets ``pause`` seconds after each line for the messages
+    that it sends on its own. If standalone servers differ, the scene is repeated with longer pauses, in case the
+    machine is busy.
     """
-    ours = shown(play(VirtualStage(security, domain), lines))
     text = config_text(security) + (f"jetstream {{domain: {domain}}}\n" if domain else "")
     if security.system_account != SYSTEM:
         text += f"system_account: {security.system_account}\n"
-    theirs: list[str] = []
+    if not servers.standalone:
+        with servers.pair(text, jetstream=any(account.jetstream for account in security.accounts)) as pair:
+            theirs, ours = (shown(play(RealStage(each, pause), lines)) for each in pair)
+        return ours, theirs
+    ours, theirs = shown(play(VirtualStage(security, domain), lines)), []
     for pause_now in (pause, *(max(pause, _PAUSE_SECONDS) * factor for factor in (1, 3, 10))):
         with RealServer(config=text) as server:
             theirs = shown(play(RealStage(server, pause_now), lines))

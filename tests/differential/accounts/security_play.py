@@ -15,6 +15,7 @@ import socket
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from typing import Final, NamedTuple, TypeAlias, final
 
@@ -29,6 +30,8 @@ from refjs.testing.virtual import EPOCH, VirtualClient, VirtualServer
 from refjs.types.log_line import Level
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 from tests.differential.following import FollowingServer
+from tests.differential.layouts.deployment import Deployment
+from tests.differential.layouts.pool import Servers
 from tests.released_server import followed
 
 Line: TypeAlias = bytes | Callable[[str], bytes]
@@ -286,11 +289,13 @@ def on_refjs(script: Script) -> Outcome:
     return outcome
 
 
-def on_both(build: Callable[[], Script]) -> tuple[Outcome, Outcome]:
+def on_both(servers: Servers, build: Callable[[], Script]) -> tuple[Outcome, Outcome]:
     """Return what happens on refjs and on the real server; a difference counts where it shows several times in a row.
 
     Which of its threads is first, and whether the machine lets it answer in time, may decide what the latter says once.
     """
+    if not servers.standalone:
+        return _in_layout(servers, build)
     ours = theirs = Outcome()
     for _ in range(_TRIES):
         script = build()
@@ -302,28 +307,53 @@ def on_both(build: Callable[[], Script]) -> tuple[Outcome, Outcome]:
     return ours, theirs
 
 
+def _in_layout(servers: Servers, build: Callable[[], Script]) -> tuple[Outcome, Outcome]:
+    """Return the outcomes on refjs and on nats-server. The logs contain the errors about clients, server by server."""
+    script = build()
+
+    def run(deployment: Deployment) -> Outcome:
+        outcome = _on_port(script, deployment.port, deployment.reload)
+        errors = [line for server in deployment.servers.values() for line in _errors(server.log) if " - cid:" in line]
+        outcome.log = [_without_name(line) for line in errors if script.log]
+        return outcome
+
+    with servers.pair(script.config, jetstream=script.options.jetstream) as pair, ThreadPoolExecutor() as threads:
+        theirs, ours = threads.map(run, pair)  # Concurrently, because the script's tokens may expire.
+    return ours, theirs
+
+
 def on_process(script: Script, make: type[RealServer | FollowingServer]) -> Outcome:
     """Return what happens on a server that is started with the configuration file."""
-    ends: dict[str, End] = {}
     with make(config=script.config, jetstream=script.options.jetstream) as server:
 
-        def act(step: Wait | Reload) -> None:
-            if isinstance(step, Wait):
-                time.sleep(step.duration / SECOND)
-            else:
-                (server.home / "server.conf").write_text(step.config)
-                server.send_signal(signal.SIGHUP)
-                assert server.wait_for_log("Reloaded server configuration"), server.log
+        def reload(config: str) -> None:
+            (server.home / "server.conf").write_text(config)
+            server.send_signal(signal.SIGHUP)
+            assert server.wait_for_log("Reloaded server configuration"), server.log
 
-        try:
-            outcome = play(script, lambda: Real(server.port), act, ends)
-        finally:
-            for end in ends.values():
-                if isinstance(end, Real):
-                    end.close()
-        lines = [line.partition("[ERR] ")[2] for line in server.log.splitlines()]
-    outcome.log = [_without_name(line) for line in lines if line]
+        outcome = _on_port(script, server.port, reload)
+        outcome.log = [_without_name(line) for line in _errors(server.log)]
     return outcome
+
+
+def _on_port(script: Script, port: int, reload: Callable[[str], None]) -> Outcome:
+    def act(step: Wait | Reload) -> None:
+        if isinstance(step, Wait):
+            time.sleep(step.duration / SECOND)
+        else:
+            reload(step.config)
+
+    ends: dict[str, End] = {}
+    try:
+        return play(script, lambda: Real(port), act, ends)
+    finally:
+        for end in ends.values():
+            if isinstance(end, Real):
+                end.close()
+
+
+def _errors(log: str) -> list[str]:
+    return [line.partition("[ERR] ")[2] for line in log.splitlines() if "[ERR] " in line]
 
 
 def _without_name(line: str) -> str:

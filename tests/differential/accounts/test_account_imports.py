@@ -20,6 +20,7 @@ from refjs.account.config import (
 )
 from refjs.types.units import MILLISECOND
 from tests.differential.accounts.scenes import play_both
+from tests.differential.layouts.pool import Servers
 
 pytestmark = pytest.mark.peer
 
@@ -114,9 +115,9 @@ _STREAM_SCENE = [
 
 
 @pytest.mark.req("PRO-ACC-001", "PRO-ACC-002", "PRO-ACC-011", "CFG-TOP-006")
-def test_imported_streams() -> None:
+def test_imported_streams(servers: Servers) -> None:
     """Exported messages reach those who import them, under the names they gave them, and nobody else."""
-    ours, theirs = play_both(_STREAMS, _STREAM_SCENE)
+    ours, theirs = play_both(servers, _STREAMS, _STREAM_SCENE)
 
     assert ours == theirs
 
@@ -180,7 +181,7 @@ _LISTEN = ["a: SUB svc.> 1", "a: SUB rr.> 2", "b: SUB _I.> 1", "c: SUB _I.> 1", 
 
 
 @pytest.mark.req("PRO-ACC-003")
-def test_requests_and_answers() -> None:
+def test_requests_and_answers(servers: Servers) -> None:
     """A request reaches the service with who asked; one answer comes back to the inbox, and no second one."""
     scene = [
         *_LISTEN,
@@ -208,13 +209,13 @@ def test_requests_and_answers() -> None:
         "s: SUB self 1",
         "s: PUB self _I.1 =to ourselves",
     ]
-    ours, theirs = play_both(_SERVICES, scene)
+    ours, theirs = play_both(servers, _SERVICES, scene)
 
     assert ours == theirs
 
 
 @pytest.mark.req("PRO-ACC-003")
-def test_streams_of_answers() -> None:
+def test_streams_of_answers(servers: Servers) -> None:
     """Several answers come until an empty one; a reply to an answer finds its way too."""
     scene = [
         "b: SUB _I.> 1",
@@ -236,13 +237,13 @@ def test_streams_of_answers() -> None:
         "b: PUB LAST =back",
         "b: PUB LAST =again",
     ]
-    ours, theirs = play_both(_SERVICES, scene)
+    ours, theirs = play_both(servers, _SERVICES, scene)
 
     assert ours == theirs
 
 
 @pytest.mark.req("PRO-ACC-003")
-def test_answers_too_late() -> None:
+def test_answers_too_late(servers: Servers) -> None:
     """An answer after the threshold is lost; each message of a stream of them starts it anew."""
     scene = [
         "b: SUB _I.> 1",
@@ -259,13 +260,13 @@ def test_answers_too_late() -> None:
         "wait 0.5",
         "a: PUB LAST =late",
     ]
-    ours, theirs = play_both(_SERVICES, scene)
+    ours, theirs = play_both(servers, _SERVICES, scene)
 
     assert ours == theirs
 
 
 @pytest.mark.req("PRO-ACC-003", "PRO-ACC-012")
-def test_chains_of_imports() -> None:
+def test_chains_of_imports(servers: Servers) -> None:
     """A service that is itself imported is reached through all imports, and so are those who asked."""
     scene = [
         *_LISTEN,
@@ -282,7 +283,7 @@ def test_chains_of_imports() -> None:
         "b: UNSUB 5",
         "d: PUB cone _I.3 =nobody there",
     ]
-    ours, theirs = play_both(_SERVICES, scene)
+    ours, theirs = play_both(servers, _SERVICES, scene)
 
     assert ours == theirs
 
@@ -314,7 +315,7 @@ _SYSTEM = SecurityConfig(
 
 
 @pytest.mark.req("PRO-ACC-003", "PRO-ACC-007")
-def test_what_the_system_account_shares() -> None:
+def test_what_the_system_account_shares(servers: Servers) -> None:
     """An account that imports requests and events of the system account can ask, and hears of what happens."""
     scene = [
         "s: SUB $SYS.REQ.> 1",
@@ -324,7 +325,7 @@ def test_what_the_system_account_shares() -> None:
         "b: PUB conns.B _I.2 =",
         "c: SUB x 1",
     ]
-    ours, theirs = play_both(_SYSTEM, scene, pause=0.05, shown=_without_pages)
+    ours, theirs = play_both(servers, _SYSTEM, scene, pause=0.05, shown=_without_pages)
 
     assert ours == theirs
 
@@ -366,7 +367,7 @@ _TRACES = (
 
 
 @pytest.mark.req("EVT-SYS-008")
-def test_latency_metrics() -> None:
+def test_latency_metrics(servers: Servers) -> None:
     """The latency of a service is told, and why there is none."""
     scene = [
         "a: SUB metric 1",
@@ -388,7 +389,7 @@ def test_latency_metrics() -> None:
         "b: LEAVE",
         "wait 0.1",
     ]
-    ours, theirs = play_both(_LATENCY, scene, pause=0.02)
+    ours, theirs = play_both(servers, _LATENCY, scene, pause=0.02)
 
     assert ours == theirs
 
@@ -424,7 +425,7 @@ _JETSTREAM = SecurityConfig(
 
 
 @pytest.mark.req("PRO-ACC-004")
-def test_jetstream_of_another_account() -> None:
+def test_jetstream_of_another_account(servers: Servers) -> None:
     """Streams of another account are published to, read and acknowledged through its exports."""
     consumer = '"stream_name":"S","config":{"ack_policy":"explicit"'
     scene = [
@@ -447,7 +448,9 @@ def test_jetstream_of_another_account() -> None:
         "a: PUB copy.x =copied",
         "c: PUB copy.y _I.2 =own",
     ]
-    ours, theirs = play_both(_JETSTREAM, scene, shown=lambda notes: [_without_ack_times(note) for note in notes])
+    ours, theirs = play_both(
+        servers, _JETSTREAM, scene, shown=lambda notes: [_without_ack_times(note) for note in notes]
+    )
 
     assert ours == theirs
 
@@ -471,7 +474,7 @@ _BORROWED = SecurityConfig(
 
 
 @pytest.mark.req("PRO-ACC-004", "STR-API-012")
-def test_jetstream_in_place_of_ones_own() -> None:
+def test_jetstream_in_place_of_ones_own(servers: Servers) -> None:
     """An account without JetStream that imports how another's is asked for has that alone; else both answer."""
     scene = [
         *[f"{who}: SUB _I.{who}.> 1" for who in "abcde"],
@@ -482,7 +485,7 @@ def test_jetstream_in_place_of_ones_own() -> None:
         "e: PUB $JS.API.STREAM.NAMES _I.e.1 =",
         "b: PUB $JS.API.CONSUMER.NAMES.S _I.b.1 =",
     ]
-    ours, theirs = play_both(_BORROWED, scene, pause=0.02)
+    ours, theirs = play_both(servers, _BORROWED, scene, pause=0.02)
 
     assert ours == theirs
 

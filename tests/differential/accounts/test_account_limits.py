@@ -8,8 +8,8 @@ from typing import Final, TypeAlias
 
 import pytest
 
-from refjs.testing.peer import RealServer, ServerProcess
-from tests.differential.following import FollowingServer
+from tests.differential.layouts.deployment import Deployment
+from tests.differential.layouts.pool import Servers
 from tests.support.requester import Json, Requester
 
 pytestmark = pytest.mark.peer
@@ -89,40 +89,40 @@ BATCHES: Final = [
 ]
 
 
-def answers(server: ServerProcess, steps: list[Step]) -> list[str]:
+def answers(server: Deployment, steps: list[Step]) -> list[str]:
     """Return what the server answers to each step, and to the question what it has counted."""
-    with server as process, Requester((process.host, process.port)) as requester:
+    with Requester((server.host, server.port)) as requester:
         said = [requester.request(subject, body, block).decode() for subject, body, block in [*steps, INFO]]
     return [re.sub(r'"(?!0001)\d{4}-\d\d-\d\dT[0-9:.]+Z"', '"TIME"', text) for text in said]
 
 
-def judge(config: str, steps: list[Step]) -> None:
+def judge(servers: Servers, config: str, steps: list[Step]) -> None:
     """Play the steps on both servers with the same configuration."""
-    real = answers(RealServer(config=config, jetstream=False), steps)
-    assert answers(FollowingServer(config=config, jetstream=False), steps) == real
+    with servers.pair(config, jetstream=False) as (real, ours):
+        assert answers(ours, steps) == answers(real, steps)
 
 
 @pytest.mark.req("STR-ACC-001", "STR-ACC-002", "STR-BAT-017", "STR-CFG-042", "STR-UPD-009", "STR-LIM-012", "CFG-JS-003")
 @pytest.mark.req("ERR-10002", "ERR-10026", "ERR-10027", "ERR-10028", "ERR-10047", "ERR-10113", "ERR-10121", "ERR-10122")
 @pytest.mark.parametrize("limits", ACCOUNTS)
 @pytest.mark.long
-def test_limits_of_an_account(limits: str) -> None:
+def test_limits_of_an_account(servers: Servers, limits: str) -> None:
     """A stream, a consumer or a message beyond an account's limit is refused alike, and changes nothing."""
     account = f"A {{ users: [{{user: a, password: p}}], jetstream: {{ {limits} }} }}"
-    judge(f"jetstream {{ store_dir: js }}\naccounts {{ {account} }}\nno_auth_user: a\n", ACCOUNTS[limits])
+    judge(servers, f"jetstream {{ store_dir: js }}\naccounts {{ {account} }}\nno_auth_user: a\n", ACCOUNTS[limits])
 
 
 @pytest.mark.req("ERR-10039", "STR-API-012")
-def test_an_account_without_jetstream() -> None:
+def test_an_account_without_jetstream(servers: Servers) -> None:
     """Where JetStream is not enabled for an account, every request is refused with that reason."""
     config = "jetstream { store_dir: js }\naccounts { A { users: [{user: a, password: p}] } }\nno_auth_user: a\n"
-    judge(config, [stream("S"), consumer("C"), ("$JS.API.STREAM.NAMES", b"", b"")])
+    judge(servers, config, [stream("S"), consumer("C"), ("$JS.API.STREAM.NAMES", b"", b"")])
 
 
 @pytest.mark.req("CFG-JS-009", "STR-BAT-004", "ERR-10199", "ERR-10210")
 @pytest.mark.parametrize(
     "limits", ["max_inflight_per_stream: 2", "max_inflight_total: 3", "max_msgs: 3", "max_msgs: -1, timeout: '0s'"]
 )
-def test_limits_of_batches(limits: str) -> None:
+def test_limits_of_batches(servers: Servers, limits: str) -> None:
     """Batches that are too many or too large are refused at the configured limit; 0 and less are the default."""
-    judge(f"jetstream {{ store_dir: js\n limits {{ batch {{ {limits} }} }} }}\n", BATCHES)
+    judge(servers, f"jetstream {{ store_dir: js\n limits {{ batch {{ {limits} }} }} }}\n", BATCHES)

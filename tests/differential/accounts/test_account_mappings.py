@@ -17,6 +17,7 @@ from refjs.account.config import (
     UserConfig,
 )
 from tests.differential.accounts.scenes import play_both
+from tests.differential.layouts.pool import Servers
 
 pytestmark = pytest.mark.peer
 
@@ -77,27 +78,27 @@ _SCENE = [
 
 
 @pytest.mark.req("PRO-ACC-005", "PRO-ACC-010", "CFG-TOP-007", "STR-TRF-002")
-def test_mapped_messages() -> None:
+def test_mapped_messages(servers: Servers) -> None:
     """What clients publish goes where the mappings say, for plain messages, requests and streams alike."""
-    ours, theirs = play_both(_MAPPED, _SCENE)
+    ours, theirs = play_both(servers, _MAPPED, _SCENE)
 
     assert ours == theirs
 
 
 @pytest.mark.req("PRO-ACC-005", "PRO-PRM-001")
-def test_permissions_see_the_mapped_subject() -> None:
+def test_permissions_see_the_mapped_subject(servers: Servers) -> None:
     """A publisher needs leave for what the subject becomes, and none for what it was."""
     foo = Permissions(publish=SubjectRule(("foo",)))
     bar = Permissions(publish=SubjectRule(("bar",)))
     users = (UserConfig("a", "a"), UserConfig("p", "p", permissions=foo), UserConfig("q", "q", permissions=bar))
     security = SecurityConfig(accounts=(AccountConfig("A", users=users, mappings=_MAPPED.accounts[0].mappings),))
-    ours, theirs = play_both(security, ["a: SUB > 1", "p: PUB foo =1", "p: PUB bar =1", "q: PUB foo =1"])
+    ours, theirs = play_both(servers, security, ["a: SUB > 1", "p: PUB foo =1", "p: PUB bar =1", "q: PUB foo =1"])
 
     assert ours == theirs
 
 
 @pytest.mark.req("STR-API-019", "PRO-ACC-014")
-def test_domain() -> None:
+def test_domain(servers: Servers) -> None:
     """Requests that name the server's domain are the plain ones for everybody: permissions, listeners, JetStream."""
     plain = Permissions(publish=SubjectRule(("$JS.API.>",)))
     named = Permissions(publish=SubjectRule(("$JS.hub.API.>",)))
@@ -136,6 +137,6 @@ def test_domain() -> None:
         "d: PUB $JS.to.API.STREAM.NAMES _I.d.1 =",
         "d: PUB $JS.API.STREAM.NAMES _I.d.1 =",
     ]
-    ours, theirs = play_both(SecurityConfig(accounts=accounts), scene, pause=0.02, domain="hub")
+    ours, theirs = play_both(servers, SecurityConfig(accounts=accounts), scene, pause=0.02, domain="hub")
 
     assert ours == theirs

@@ -14,6 +14,7 @@ from refjs.account.config import (
     UserConfig,
 )
 from tests.differential.accounts.scenes import play_both
+from tests.differential.layouts.pool import Servers
 
 pytestmark = pytest.mark.peer
 
@@ -35,7 +36,7 @@ _SHARED = SecurityConfig(
 
 
 @pytest.mark.req("PRO-ACC-003", "EVT-ADV-001", "EVT-SYS-008")
-def test_who_asks_is_told_as_far_as_it_is_shared() -> None:
+def test_who_asks_is_told_as_far_as_it_is_shared(servers: Servers) -> None:
     """Requests, audits of the API, and latency metrics name the account, and its user only where the import shares."""
     scene = [
         "a: SUB $JS.EVENT.> 1",
@@ -53,7 +54,7 @@ def test_who_asks_is_told_as_far_as_it_is_shared() -> None:
         ],
         'a: HPUB $JS.API.STREAM.NAMES _I.1 =Nats-Request-Info: {"acc":"forged"}|',
     ]
-    ours, theirs = play_both(_SHARED, scene, pause=0.03)
+    ours, theirs = play_both(servers, _SHARED, scene, pause=0.03)
 
     assert ours == theirs
     assert not any('"user":"b"' in note for note in ours)

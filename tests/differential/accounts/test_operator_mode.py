@@ -9,6 +9,7 @@ import pytest
 
 from tests.differential.accounts import operator_cases
 from tests.differential.accounts.security_play import Script, Wait, on_both
+from tests.differential.layouts.pool import Servers
 
 CASES = [(build, build()) for build in operator_cases.BUILDERS]
 SINCE = {"activation tokens": "2.15.3"}
@@ -23,10 +24,11 @@ ALL = [
 ]
 
 
+@pytest.mark.layouts("standalone", "cluster")
 @pytest.mark.parametrize("build", ALL)
-def test_the_real_server_believes_the_same(build: Callable[[], Script]) -> None:
+def test_the_real_server_believes_the_same(servers: Servers, build: Callable[[], Script]) -> None:
     """Under the same claims the same clients get the same answers, and the operator reads the same lines."""
-    ours, theirs = on_both(lambda: _timely(build))
+    ours, theirs = on_both(servers, lambda: _timely(build))
     assert ours.received == theirs.received
     assert ours.log == theirs.log
 

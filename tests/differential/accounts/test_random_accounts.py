@@ -5,12 +5,13 @@ from __future__ import annotations
 from dataclasses import replace
 
 import pytest
-from hypothesis import assume, given, settings
+from hypothesis import HealthCheck, assume, given, settings
 from hypothesis import strategies as st
 
 from refjs.account.config import AccountConfig, MappingConfig, MapTarget, SecurityConfig, UserConfig
 from refjs.testing.peer import ServerNotReadyError
 from tests.differential.accounts.scenes import play_both
+from tests.differential.layouts.pool import Servers
 from tests.support.random_accounts import NAMES, PUBLISHED, SUBSCRIBED, securities
 
 pytestmark = pytest.mark.peer
@@ -23,7 +24,7 @@ _mappings = st.builds(
 
 
 @pytest.mark.req("PRO-ACC-001", "PRO-ACC-002", "PRO-ACC-003", "PRO-ACC-005", "PRO-ACC-012")
-@settings(max_examples=12, deadline=None)
+@settings(max_examples=12, deadline=None, suppress_health_check=list(HealthCheck))
 @given(
     securities(),
     st.lists(_mappings, min_size=len(NAMES), max_size=len(NAMES)),
@@ -36,6 +37,7 @@ _mappings = st.builds(
 )
 @pytest.mark.long
 def test_random_accounts(
+    servers: Servers,
     security: SecurityConfig,
     mappings: list[MappingConfig],
     subscribed: list[tuple[str, str]],
@@ -52,7 +54,7 @@ def test_random_accounts(
     scene += [f"{name.lower()}: SUB _I.> 99" for name in NAMES]
     scene += [f"{name.lower()}: PUB {subject}{reply} =x" for name, subject, reply in published]
     try:
-        ours, theirs = play_both(SecurityConfig(accounts=tuple(accounts)), scene)
+        ours, theirs = play_both(servers, SecurityConfig(accounts=tuple(accounts)), scene)
     except ServerNotReadyError:
         return
 

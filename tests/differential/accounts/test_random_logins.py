@@ -12,6 +12,7 @@ from refjs.account.config import AccountConfig, AccountLimits, Permissions, Secu
 from tests.differential.accounts.login_cases import HASH, KEY, OTHER_KEY
 from tests.differential.accounts.security_play import Line, Say, Script, Step, on_both, raw_url
 from tests.differential.accounts.security_words import options, pub, user
+from tests.differential.layouts.pool import Servers
 
 _PUBLISHER: Final = user("b", Permissions(SubjectRule(("x",))))
 
@@ -103,10 +104,10 @@ def steps(random: Random) -> tuple[Step, ...]:
     "PRO-CON-001", "PRO-CON-009", "PRO-CON-011", "PRO-AUT-001", "PRO-AUT-003", "PRO-AUT-007", "PRO-LOG-002"
 )
 @pytest.mark.parametrize("name", CONFIGS)
-def test_random_logins(name: str) -> None:
+def test_random_logins(servers: Servers, name: str) -> None:
     """Whatever they say, clients get the same from both servers, and both operators read the same."""
     config, security = CONFIGS[name]
     script = Script(name, config, options(security), steps(Random(name)), ())
-    ours, theirs = on_both(lambda: script)
+    ours, theirs = on_both(servers, lambda: script)
     assert ours.received == theirs.received
     assert ours.log == theirs.log

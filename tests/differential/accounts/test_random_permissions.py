@@ -13,6 +13,7 @@ from refjs.engine.options import BrokerOptions
 from refjs.types.units import MINUTE
 from tests.differential.accounts.security_play import Say, Script, Step, connect, on_both
 from tests.differential.accounts.security_words import P, pub
+from tests.differential.layouts.pool import Servers
 
 WORDS: Final = ("a", "b", "c")
 QUEUES: Final = ("q.*", "r.*", "*", "q.>", ">")
@@ -96,9 +97,9 @@ def script(seed: int) -> Script:
 @pytest.mark.peer
 @pytest.mark.req("PRO-PRM-001", "PRO-PRM-002", "PRO-PRM-003", "PRO-PRM-004", "PRO-PRM-005", "PRO-PRM-006")
 @pytest.mark.parametrize("seed", range(8))
-def test_random_users_under_random_permissions(seed: int) -> None:
+def test_random_users_under_random_permissions(servers: Servers, seed: int) -> None:
     """Whatever they may and whatever they try, everybody gets the same from both servers."""
     played = script(seed)
-    ours, theirs = on_both(lambda: played)
+    ours, theirs = on_both(servers, lambda: played)
     assert ours.received == theirs.received
     assert ours.log == theirs.log

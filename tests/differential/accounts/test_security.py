@@ -6,6 +6,7 @@ import pytest
 
 from tests.differential.accounts import guide_cases, jetstream_cases, login_cases, permission_cases, security_cases
 from tests.differential.accounts.security_play import Script, on_both
+from tests.differential.layouts.pool import Servers
 
 ROOMS = (login_cases.CASES, permission_cases.CASES, security_cases.CASES, jetstream_cases.CASES, guide_cases.CASES)
 ALL = [pytest.param(case, id=case.name, marks=pytest.mark.req(*case.requirements)) for cases in ROOMS for case in cases]
@@ -13,8 +14,8 @@ ALL = [pytest.param(case, id=case.name, marks=pytest.mark.req(*case.requirements
 
 @pytest.mark.peer
 @pytest.mark.parametrize("script", ALL)
-def test_the_real_server_treats_everybody_the_same(script: Script) -> None:
+def test_the_real_server_treats_everybody_the_same(servers: Servers, script: Script) -> None:
     """Under the same configuration the same clients get the same answers, and the operator reads the same lines."""
-    ours, theirs = on_both(lambda: script)
+    ours, theirs = on_both(servers, lambda: script)
     assert ours.received == theirs.received
     assert ours.log == theirs.log

@@ -11,16 +11,16 @@ import pytest
 from nats.aio.msg import Msg
 from nats.errors import NoRespondersError
 
-from refjs.testing.peer import RealServer, ServerProcess
 from tests.differential.accounts.guide_cases import examples
-from tests.differential.following import FollowingServer
+from tests.differential.layouts.deployment import Deployment
+from tests.differential.layouts.pool import Servers
 
 pytestmark = pytest.mark.peer
 
 _SECONDS: Final = 30
 
 
-async def _use(server: ServerProcess) -> list[object]:
+async def _use(server: Deployment) -> list[object]:
     """Return what an application of two accounts sees."""
     seen: list[object] = []
     orders = await nats.connect(server.url, user="orders", password="secret")
@@ -58,8 +58,8 @@ async def _use(server: ServerProcess) -> list[object]:
 
 
 @pytest.mark.req("PRO-ACC-002", "PRO-ACC-003", "PRO-ACC-004", "PRO-ACC-005", "CFG-TOP-005", "CFG-TOP-006")
-def test_an_application_of_two_accounts() -> None:
+def test_an_application_of_two_accounts(servers: Servers) -> None:
     """Services, events, JetStream, mappings and latency metrics across accounts work alike."""
     config = examples()["sharing"]
-    with FollowingServer(config=config) as ours, RealServer(config=config) as theirs:
+    with servers.pair(config) as (theirs, ours):
         assert asyncio.run(_use(ours)) == asyncio.run(_use(theirs))

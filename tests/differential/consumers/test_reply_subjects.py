@@ -12,8 +12,8 @@ from nats.aio.client import Client
 from nats.errors import NoRespondersError
 from nats.js.api import AckPolicy, ConsumerConfig
 
-from refjs.testing.peer import RealServer, ServerProcess
-from tests.differential.following import FollowingServer
+from tests.differential.layouts.deployment import Deployment
+from tests.differential.layouts.pool import Servers
 
 pytestmark = pytest.mark.peer
 
@@ -42,7 +42,7 @@ async def _answered(client: Client, subject: str) -> str:
     return shown
 
 
-async def _scenario(server: ServerProcess) -> list[str]:
+async def _scenario(server: Deployment) -> list[str]:
     """Return where the deliveries of three consumers are to be answered, and what becomes of that."""
     owner = await nats.connect(server.url, user="a", password="a")
     other = await nats.connect(server.url, user="b", password="b")
@@ -78,11 +78,11 @@ async def _scenario(server: ServerProcess) -> list[str]:
 @pytest.mark.req("CON-DLV-002", "CON-PSH-004", "CFG-TOP-012")
 @pytest.mark.parametrize(("flag", "domain", "place"), [(FLAG, "", "_"), (FLAG, "hub", "hub"), ("", "hub", "S")])
 @pytest.mark.long
-def test_where_a_client_answers_is_told_alike(flag: str, domain: str, place: str) -> None:
+@pytest.mark.layouts("standalone", "cluster", "operator", "callout")
+def test_where_a_client_answers_is_told_alike(servers: Servers, flag: str, domain: str, place: str) -> None:
     """Pulled, pushed over an import, unacknowledged or asked for flow control: the subject is the same, and works."""
     config = flag + SHARED + (f"jetstream {{ domain: {domain} }}\n" if domain else "")
-    with RealServer(config=config) as real:
-        theirs = asyncio.run(_scenario(real))
+    with servers.pair(config) as pair:
+        theirs, ours = (asyncio.run(_scenario(each)) for each in pair)
     assert {line.split(".")[2] for line in theirs if line.startswith("$JS.")} == {place}
-    with FollowingServer(config=config) as ours:
-        assert asyncio.run(_scenario(ours)) == theirs
+    assert ours == theirs

@@ -8,8 +8,7 @@ from typing import Final
 
 import pytest
 
-from refjs.testing.inprocess import InProcessServer
-from refjs.testing.peer import RealServer
+from tests.differential.layouts.pool import Servers, connected
 from tests.support.requester import Json, Requester, error_of
 
 pytestmark = pytest.mark.peer
@@ -75,15 +74,10 @@ def copy_all(asked: Asked) -> None:
 
 
 @pytest.mark.req("CON-CFG-029", "CON-SRC-001", "CON-SRC-002", "CON-SRC-003", "CON-SRC-005")
-def test_consumers_that_copy() -> None:
+def test_consumers_that_copy(servers: Servers) -> None:
     """Both servers answer those who copy alike, and each knows its streams by an identity that ends with them."""
-    with (
-        InProcessServer() as ours,
-        RealServer() as theirs,
-        Requester(("127.0.0.1", ours.port)) as one,
-        Requester((theirs.host, theirs.port)) as other,
-    ):
-        asked = [Asked(server) for server in (one, other)]
+    with servers.pair(reuse=True) as pair, connected(pair) as both:
+        asked = [Asked(server) for server in both]
         for each in asked:
             copy_all(each)
         assert asked[0].seen == asked[1].seen

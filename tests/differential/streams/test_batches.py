@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-import contextlib
 import itertools
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Final, TypeAlias, final
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from refjs.testing.peer import RealServer
 from refjs.wire import headers
-from tests.differential.following import FollowingServer
+from tests.differential.layouts.pool import Servers, connected
 from tests.support.requester import Requester
 
 pytestmark = pytest.mark.peer
@@ -24,27 +22,19 @@ Pair: TypeAlias = tuple[Requester, Requester]
 _LONG: Final = "x" * 65
 
 
-@contextlib.contextmanager
-def _servers(config: str = "") -> Iterator[Pair]:
-    with (
-        RealServer(config=config) as real,
-        FollowingServer(config=config) as ours,
-        Requester((real.host, real.port)) as there,
-        Requester((ours.host, ours.port)) as here,
-    ):
-        yield there, here
-
-
-@pytest.fixture(scope="module", name="pair")
-def _pair() -> Iterator[Pair]:
-    with _servers() as pair:
+@pytest.fixture(name="pair")
+def _pair(servers: Servers) -> Iterator[Pair]:
+    with servers.pair(reuse=True) as running, connected(running) as pair:
         yield pair
 
 
-@pytest.fixture(scope="module", name="small")
-def _small() -> Iterator[Pair]:
+@pytest.fixture(name="small")
+def _small(servers: Servers) -> Iterator[Pair]:
     """Servers whose batches have at most three messages."""
-    with _servers("jetstream { limits { batch { max_msgs: 3 } } }") as pair:
+    with (
+        servers.pair("jetstream { limits { batch { max_msgs: 3 } } }", reuse=True) as running,
+        connected(running) as pair,
+    ):
         yield pair
 
 
@@ -142,7 +132,7 @@ def play(server: Requester, config: dict[str, object], messages: list[Message]) 
     "STR-BAT-008", "STR-BAT-009", "STR-BAT-010", "STR-BAT-012", "STR-PUB-006", "STR-CFG-032",
     "ERR-10164", "ERR-10174", "ERR-10175", "ERR-10176", "ERR-10177", "ERR-10179", "ERR-10200", "ERR-10201",
 )  # fmt: skip
-@settings(max_examples=150)
+@settings(max_examples=150, suppress_health_check=list(HealthCheck))
 @given(config=st.sampled_from(STREAMS), messages=st.lists(st.one_of(whole_batches(), st.lists(MESSAGES)), max_size=4))
 def test_any_batches(pair: Pair, config: dict[str, object], messages: list[list[Message]]) -> None:
     """Of any messages, in batches and beside them, both servers answer each alike and store the same."""

@@ -10,10 +10,9 @@ from typing import Final, TypeAlias
 
 import pytest
 
-from refjs.testing.peer import RealServer
 from refjs.types.time_text import format_time, parse_time
 from refjs.wire import headers
-from tests.differential.following import FollowingServer
+from tests.differential.layouts.pool import Servers, connected
 from tests.support.requester import Requester
 
 pytestmark = pytest.mark.peer
@@ -115,12 +114,12 @@ def _read(requester: Requester, body: Body, times: dict[str, str]) -> list[bytes
     "STR-DIR-002", "STR-DIR-003", "STR-DIR-004", "STR-DIR-005", "STR-DIR-006", "STR-DIR-007", "STR-DIR-008",
     "STR-DIR-009", "STR-DIR-010", "STR-DIR-011", "STR-DIR-012", "STR-SEQ-006",
 )  # fmt: skip
-def test_direct_reads_are_answered_alike(storage: str) -> None:
+def test_direct_reads_are_answered_alike(servers: Servers, storage: str) -> None:
     """Every form of a direct read gives the same messages, the same headers and the same end."""
     requests = SINGLE + CONFLICTS + BATCHES + MANY
     read: list[list[list[bytes]]] = []
-    for server in (RealServer(), FollowingServer()):
-        with server as process, Requester((process.host, process.port)) as requester:
+    with servers.pair(reuse=True) as pair, connected(pair) as both:
+        for requester in both:
             times = _fill(requester, storage)
             read.append([_read(requester, body, times) for body in requests])
     different = [(body, real, own) for body, real, own in zip(requests, *read, strict=True) if real != own]
@@ -128,11 +127,11 @@ def test_direct_reads_are_answered_alike(storage: str) -> None:
 
 
 @pytest.mark.req("STR-DIR-010")
-def test_too_many_subjects_are_refused_alike() -> None:
+def test_too_many_subjects_are_refused_alike(servers: Servers) -> None:
     """The last of 1024 subjects may be read at once, that of one more may not."""
     ends: list[list[bytes]] = []
-    for server in (RealServer(), FollowingServer()):
-        with server as process, Requester((process.host, process.port)) as requester:
+    with servers.pair(reuse=True) as pair, connected(pair) as both:
+        for requester in both:
             requester.ask(
                 "STREAM.CREATE.D", {"name": "D", "subjects": ["d.*"], "storage": "memory", "allow_direct": True}
             )

@@ -10,13 +10,13 @@ from dataclasses import dataclass, field
 from typing import Final, Self, final
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from refjs.testing.peer import RealServer, ServerProcess
 from refjs.wire import client as wire
 from refjs.wire import headers
-from tests.differential.following import FollowingServer
+from tests.differential.layouts.deployment import Deployment
+from tests.differential.layouts.pool import Servers
 from tests.support.requester import Requester
 
 pytestmark = pytest.mark.peer
@@ -47,7 +47,7 @@ class Step:
 class Player:
     """A client that publishes on one stream and hears every answer, in order."""
 
-    def __init__(self, server: ServerProcess) -> None:
+    def __init__(self, server: Deployment) -> None:
         self._api = Requester((server.host, server.port))
         self._socket = socket.create_connection((server.host, server.port), timeout=60)
         self._stream = self._socket.makefile("rb")
@@ -108,9 +108,9 @@ def comparable(seen: list[object]) -> list[object]:
     return seen
 
 
-@pytest.fixture(scope="module", name="pair")
-def _pair() -> Iterator[tuple[Player, Player]]:
-    with RealServer() as real, FollowingServer() as ours, Player(real) as there, Player(ours) as here:
+@pytest.fixture(name="pair")
+def _pair(servers: Servers) -> Iterator[tuple[Player, Player]]:
+    with servers.pair(reuse=True) as (real, ours), Player(real) as there, Player(ours) as here:
         yield there, here
 
 
@@ -145,7 +145,7 @@ def whole_batches(draw: st.DrawFn) -> list[Step]:
     "STR-FST-001", "STR-FST-002", "STR-FST-003", "STR-FST-004", "STR-FST-005", "STR-FST-006", "STR-FST-007",
     "STR-FST-008", "STR-PUB-006", "STR-CFG-033", "ERR-10205", "ERR-10206", "ERR-10207", "ERR-10208",
 )  # fmt: skip
-@settings(max_examples=150)
+@settings(max_examples=150, suppress_health_check=list(HealthCheck))
 @given(config=st.sampled_from(STREAMS), parts=st.lists(st.one_of(whole_batches(), st.lists(STEPS)), max_size=4))
 def test_any_fast_batches(pair: tuple[Player, Player], config: dict[str, object], parts: list[list[Step]]) -> None:
     """Of any messages, in batches one within the other, both servers answer each alike and store the same."""

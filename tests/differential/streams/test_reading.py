@@ -8,8 +8,10 @@ from typing import Final
 
 import pytest
 
-from refjs.testing.peer import RealServer, ServerProcess
+from refjs.testing.peer import RealServer
 from tests.differential.following import FollowingServer
+from tests.differential.layouts.deployment import Deployment
+from tests.differential.layouts.pool import Servers, connected
 from tests.support.requester import Json, Requester
 
 pytestmark = pytest.mark.peer
@@ -29,18 +31,16 @@ system_account: SYS
 
 
 @pytest.mark.req("STR-API-002", "STR-API-004", "STR-API-005")
-def test_every_request_is_known() -> None:
+def test_every_request_is_known(servers: Servers) -> None:
     """Each subject of the API is answered with its own type, about the stream that its place in the subject names."""
-    answers: list[list[bytes]] = []
-    for server in (RealServer(), FollowingServer()):
-        with server as process, Requester((process.host, process.port)) as requester:
-            answers.append([requester.request(f"$JS.API.{endpoint}", b'{"x":1}') for endpoint in ENDPOINTS])
+    with servers.pair(reuse=True) as pair, connected(pair) as both:
+        answers = [[each.request(f"$JS.API.{endpoint}", b'{"x":1}') for endpoint in ENDPOINTS] for each in both]
     assert answers[1] == answers[0]
     kinds = [json.loads(answer)["type"] for answer in answers[0]]
     assert len(set(kinds)) == len(ENDPOINTS)
 
 
-def _ask_as_admin(server: ServerProcess, endpoint: str) -> Json:
+def _ask_as_admin(server: Deployment, endpoint: str) -> Json:
     with socket.create_connection((server.host, server.port), timeout=5) as client, client.makefile("rb") as lines:
         login = b'CONNECT {"verbose":false,"user":"admin","pass":"plain"}\r\n'
         client.sendall(login + b"SUB r 1\r\nPUB $JS.API.%b r 2\r\n{}\r\n" % endpoint.encode())
@@ -52,9 +52,9 @@ def _ask_as_admin(server: ServerProcess, endpoint: str) -> Json:
 
 
 @pytest.mark.req("STR-API-003", "STR-API-013")
-def test_the_system_account_has_no_streams() -> None:
+def test_the_system_account_has_no_streams(servers: Servers) -> None:
     """Who asks from the system account is told by both that there is no JetStream, whatever the request is."""
-    with RealServer(config=SYSTEM) as real, FollowingServer(config=SYSTEM) as ours:
+    with servers.pair(SYSTEM) as (real, ours):
         for endpoint in ("INFO", "STREAM.NAMES", "STREAM.MSG.GET.S", "STREAM.PEER.REMOVE.S", "CONSUMER.NAMES.S", "FOO"):
             assert _ask_as_admin(ours, endpoint) == _ask_as_admin(real, endpoint), endpoint
 

@@ -16,7 +16,7 @@ from refjs.testing.peer import RealServer
 from refjs.types.time_text import parse_time
 from refjs.types.units import SECOND
 from refjs.wire import headers
-from tests.differential.following import FollowingServer
+from tests.differential.layouts.pool import Servers, connected
 from tests.support.requester import Json, Requester
 
 pytestmark = pytest.mark.peer
@@ -128,11 +128,11 @@ def _publish(requester: Requester, subject: str, pairs: Headers, body: bytes = b
     "STR-SCH-001", "STR-SCH-002", "STR-SCH-003", "STR-SCH-004", "STR-SCH-008", "STR-CFG-034", "ERR-10188", "ERR-10189",
     "ERR-10190", "ERR-10191", "ERR-10192", "ERR-10203", "ERR-10212", "ERR-10223",
 )  # fmt: skip
-def test_schedules_are_taken_and_refused_alike() -> None:
+def test_schedules_are_taken_and_refused_alike(servers: Servers) -> None:
     """Each header that concerns schedules is accepted or refused by both, and what is accepted is stored alike."""
     reported: list[list[tuple[bytes, Json]]] = []
-    for server in (RealServer(), FollowingServer()):
-        with server as process, Requester((process.host, process.port)) as requester:
+    with servers.pair(reuse=True) as pair, connected(pair) as both:
+        for requester in both:
             for stream in STREAMS:
                 requester.ask(f"STREAM.CREATE.{stream['name']}", {**stream, "storage": "memory"})
             answers: list[tuple[bytes, Json]] = []
@@ -160,11 +160,11 @@ def _stored(requester: Requester, first: int, last: int) -> list[tuple[str, str,
 
 
 @pytest.mark.req("STR-SCH-005", "STR-SCH-006", "STR-SCH-008")
-def test_what_schedules_store_is_the_same() -> None:
+def test_what_schedules_store_is_the_same(servers: Servers) -> None:
     """Payloads, sources, headers, times to live and rollups of what is stored are equal; single ones are gone then."""
     kept: list[list[tuple[str, str, str]]] = []
-    for server in (RealServer(), FollowingServer()):
-        with server as process, Requester((process.host, process.port)) as requester:
+    with servers.pair(reuse=True) as pair, connected(pair) as both:
+        for requester in both:
             requester.ask("STREAM.CREATE.S", {**STREAMS[0], "storage": "memory"})
             _publish(requester, "src.q", {"A": "b", "Nats-Msg-Id": "7", "Nats-TTL": "5m"}, b"source")
             schedules: list[tuple[str, Headers]] = [

@@ -10,9 +10,8 @@ from typing import Final
 
 import pytest
 
-from refjs.testing.peer import RealServer
 from refjs.wire import headers
-from tests.differential.following import FollowingServer
+from tests.differential.layouts.pool import Servers, connected
 from tests.support.requester import Json, Requester
 
 pytestmark = pytest.mark.peer
@@ -41,11 +40,11 @@ def _message(requester: Requester, seq: int) -> tuple[str, str, str]:
 
 
 @pytest.mark.req("STR-CTR-004")
-def test_sourced_counters_add_up_alike() -> None:
+def test_sourced_counters_add_up_alike(servers: Servers) -> None:
     """The difference that an origin made is added to the sum, which says what each origin has counted."""
     sums: list[list[tuple[str, str, str]]] = []
-    for server in (RealServer(), FollowingServer()):
-        with server as process, Requester((process.host, process.port)) as requester:
+    with servers.pair(reuse=True) as pair, connected(pair) as both:
+        for requester in both:
             for name in "AB":
                 counter: Json = {"name": name, "subjects": [f"{name.lower()}.*"], "allow_msg_counter": True}
                 requester.ask(f"STREAM.CREATE.{name}", counter)

@@ -6,24 +6,18 @@ from collections.abc import Callable, Iterator
 
 import pytest
 
-from refjs.testing.inprocess import InProcessServer
-from refjs.testing.peer import RealServer
+from tests.differential.layouts.pool import Servers, connected
 from tests.differential.streams.source_scenes import SCENES, Stage, recreated_origins
 from tests.support.requester import Requester
 
 pytestmark = pytest.mark.peer
 
 
-@pytest.fixture(scope="module")
-def servers() -> Iterator[list[Requester]]:
+@pytest.fixture
+def both(servers: Servers) -> Iterator[list[Requester]]:
     """A connection to refjs and one to a real server."""
-    with (
-        InProcessServer() as ours,
-        RealServer() as theirs,
-        Requester(("127.0.0.1", ours.port)) as one,
-        Requester((theirs.host, theirs.port)) as other,
-    ):
-        yield [one, other]
+    with servers.pair(reuse=True) as pair, connected(pair) as (real, ours):
+        yield [ours, real]
 
 
 def remove_all(server: Requester) -> None:
@@ -42,9 +36,9 @@ def remove_all(server: Requester) -> None:
 )  # fmt: skip
 @pytest.mark.parametrize("scene", SCENES, ids=lambda scene: scene.__name__)
 @pytest.mark.long
-def test_copies(servers: list[Requester], scene: Callable[[Stage], None]) -> None:
+def test_copies(both: list[Requester], scene: Callable[[Stage], None]) -> None:
     """Both servers end every scene with the same streams."""
-    stages = [Stage(server) for server in servers]
+    stages = [Stage(server) for server in both]
     for stage in stages:
         remove_all(stage.server)
         scene(stage)
@@ -54,16 +48,16 @@ def test_copies(servers: list[Requester], scene: Callable[[Stage], None]) -> Non
 
 @pytest.mark.slow
 @pytest.mark.req("STR-SRC-008")
-def test_copies_of_streams_that_were_made_anew(servers: list[Requester]) -> None:
+def test_copies_of_streams_that_were_made_anew(both: list[Requester]) -> None:
     """Both servers notice that an origin is another one, within half a minute."""
-    test_copies(servers, recreated_origins)
+    test_copies(both, recreated_origins)
 
 
 @pytest.mark.req("STR-API-020")
-def test_those_who_copy_count_as_consumers_of_the_account(servers: list[Requester]) -> None:
+def test_those_who_copy_count_as_consumers_of_the_account(both: list[Requester]) -> None:
     """INFO counts the consumers of mirrors and sources, although the origin does not list them."""
     counted: list[int] = []
-    for server in servers:
+    for server in both:
         remove_all(server)
         stage = Stage(server)
         stage.make("O", subjects=["o"])
@@ -81,9 +75,9 @@ def test_those_who_copy_count_as_consumers_of_the_account(servers: list[Requeste
 
 
 @pytest.mark.req("STR-SRC-012")
-def test_a_source_that_is_added_later(servers: list[Requester]) -> None:
+def test_a_source_that_is_added_later(both: list[Requester]) -> None:
     """refjs copies all of it; nats-server, once the copying stream has lost its first message, only what comes next."""
-    for server, count in zip(servers, (3, 2), strict=True):
+    for server, count in zip(both, (3, 2), strict=True):
         remove_all(server)
         stage = Stage(server)
         for name in ("O", "Q"):

@@ -12,8 +12,8 @@ from typing import Final, TypeAlias
 
 import pytest
 
-from refjs.testing.peer import RealServer, ServerProcess
-from tests.differential.following import FollowingServer
+from tests.differential.layouts.deployment import Deployment
+from tests.differential.layouts.pool import Servers
 from tests.support.requester import Json, Requester
 
 pytestmark = pytest.mark.peer
@@ -48,15 +48,15 @@ STEPS: Final[list[Step]] = [
 ]
 
 
-def events(server: ServerProcess, count: int = 0) -> list[str]:
+def events(server: Deployment, count: int = 0) -> list[str]:
     """Do all steps and return what was told: ``count`` events, or all that had come with the last answer."""
-    with server as process, socket.create_connection((process.host, process.port)) as listener:
+    with socket.create_connection((server.host, server.port)) as listener:
         listener.settimeout(_TIMEOUT_SECONDS)
         stream = listener.makefile("rb")
         listener.sendall(b'CONNECT {"verbose":false}\r\nSUB $JS.EVENT.> 1\r\nPING\r\n')
         while stream.readline() != b"PONG\r\n":
             pass
-        with Requester((process.host, process.port)) as requester:
+        with Requester((server.host, server.port)) as requester:
             for subject, body, header in STEPS:
                 block = f"NATS/1.0\r\n{header}\r\n".encode() if header else b""
                 requester.request(subject, json.dumps(body).encode(), block)
@@ -84,8 +84,9 @@ def impersonal(event: Json) -> str:
 
 
 @pytest.mark.req("EVT-GEN-001", "EVT-GEN-004", "EVT-ADV-001", "EVT-ADV-002", "EVT-ADV-003", "EVT-ADV-009")
-def test_streams_and_requests_are_told_alike() -> None:
+def test_streams_and_requests_are_told_alike(servers: Servers) -> None:
     """Each request leaves an audit, and each change its advisory, with the same type, members and values."""
-    ours = events(FollowingServer(jetstream=True))
-    assert len(ours) > len(STEPS)
-    assert events(RealServer(jetstream=True), len(ours)) == ours
+    with servers.pair() as pair:
+        ours = events(pair.ours)
+        assert len(ours) > len(STEPS)
+        assert events(pair.real, len(ours)) == ours

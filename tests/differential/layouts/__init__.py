@@ -1,0 +1,1 @@
+"""Runs one differential test on clusters and leaf nodes as well as on a standalone server (docs/layouts.md)."""

@@ -1,0 +1,112 @@
+"""The layouts in which servers are compared, and the choice of layouts for a test."""
+
+from __future__ import annotations
+
+import os
+import zlib
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from enum import StrEnum
+from fnmatch import fnmatchcase
+from itertools import product
+from typing import Final
+
+import pytest
+
+
+class Auth(StrEnum):
+    """How the servers authenticate the users of a test's configuration."""
+
+    CONFIGURED = ""
+    MEMORY = "operator-memory"
+    FULL = "operator-full"
+    CALLOUT = "callout"
+
+
+class Mix(StrEnum):
+    """Which side of a leaf node connection is nats-server in the deployment under test."""
+
+    NONE = ""
+    HUB = "natshub"
+    LEAF = "natsleaf"
+    ALL = "reference"
+
+
+class Restart(StrEnum):
+    """Which servers are restarted before the test begins."""
+
+    NONE = ""
+    ONE = "restart-one"
+    ALL = "restart-all"
+
+
+@dataclass(frozen=True, slots=True)
+class Layout:
+    """A hub of one or three servers, optionally with a leaf side of one or three servers."""
+
+    hubs: int = 1
+    leaves: int = 0
+    auth: Auth = Auth.CONFIGURED
+    domains: bool = False
+    mix: Mix = Mix.NONE
+    restart: Restart = Restart.NONE
+
+    @property
+    def name(self) -> str:
+        """The name in test IDs, such as ``cluster-callout`` or ``hub3-leaf1-domains-natshub-restart-all``."""
+        shape = f"hub{self.hubs}-leaf{self.leaves}" if self.leaves else "cluster" if self.hubs > 1 else "standalone"
+        return "-".join(filter(None, (shape, self.auth, "domains" * self.domains, self.mix, self.restart)))
+
+    @property
+    def family(self) -> str:
+        """``standalone``, ``cluster``, ``operator``, ``callout`` or ``leaf``."""
+        return "leaf" if self.leaves else self.auth.partition("-")[0] or self.name.partition("-")[0]
+
+    @property
+    def reference(self) -> Layout:
+        """The same layout with nats-server in every position."""
+        return replace(self, mix=Mix.ALL)
+
+    @property
+    def shape(self) -> Layout:
+        """The layout without the choices that leave its configuration files unchanged."""
+        return replace(self, mix=Mix.NONE, restart=Restart.NONE)
+
+
+STANDALONE: Final = Layout()
+CLUSTER: Final = Layout(3)
+LAYOUTS: Final = (
+    STANDALONE,
+    *(Layout(3, auth=auth, restart=restart) for auth, restart in product(Auth, Restart)),
+    *(
+        Layout(hubs, leaves, domains=domains, mix=mix, restart=restart)
+        for hubs, leaves, domains, restart, mix in product(
+            (1, 3), (1, 3), (False, True), Restart, (Mix.NONE, Mix.HUB, Mix.LEAF)
+        )
+    ),
+)
+"""All layouts, in an order in which consecutive ones can share running servers."""
+
+FAMILIES: Final = ("standalone", "cluster", "operator", "callout", "leaf")
+
+
+def chosen(test: str, families: Sequence[str] = FAMILIES, ci: str = "") -> list[Layout]:
+    """Return the layouts of ``families`` on which the test named ``test`` runs.
+
+    By default the test gets one layout of each family, which depends on its name, so that the tests together cover all
+    layouts. It also gets the layout named ``ci``. ``REFJS_LAYOUTS`` replaces that choice with a comma-separated list
+    of globs.
+    """
+    suitable = [layout for layout in LAYOUTS if layout.family in families]
+    if globs := os.environ.get("REFJS_LAYOUTS"):
+        return [layout for layout in suitable if any(fnmatchcase(layout.name, glob) for glob in globs.split(","))]
+    members = {family: [layout for layout in suitable if layout.family == family] for family in families}
+    picked = [among[zlib.crc32(f"{family} {test}".encode()) % len(among)] for family, among in members.items()]
+    return [layout for layout in suitable if layout in picked or layout.name == ci]
+
+
+def marks_of(layout: Layout, ci: str = "") -> list[pytest.MarkDecorator]:
+    """Return the marks of a test in ``layout``. CI runs the standalone layout and the layout named ``ci``."""
+    if layout == STANDALONE:
+        return []
+    return [pytest.mark.peer("2.15.3"), pytest.mark.long if layout.name == ci else pytest.mark.slow]

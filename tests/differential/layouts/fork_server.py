@@ -1,0 +1,58 @@
+"""Imports refjs once, and then forks a ``refjs serve`` process for each JSON line on standard input.
+
+The first argument is the release that the servers announce. Each request is answered with the new process ID.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import gc
+import importlib
+import json
+import os
+import pkgutil
+import signal
+import sys
+import traceback
+
+from refjs.types import profile
+
+
+def _preload() -> None:
+    for name in ("refjs.server", "refjs.cluster", "refjs.broker", "refjs.jetstream", "refjs.account"):
+        for module in pkgutil.walk_packages(importlib.import_module(name).__path__, f"{name}."):
+            with contextlib.suppress(ImportError):  # An optional dependency may be missing.
+                importlib.import_module(module.name)
+    gc.freeze()
+
+
+def _serve(home: str, log: str, arguments: list[str]) -> int:
+    signal.signal(signal.SIGCHLD, signal.SIG_DFL)
+    os.chdir(home)
+    os.dup2(os.open(os.devnull, os.O_RDONLY), 0)
+    output = os.open(log, os.O_WRONLY | os.O_APPEND)
+    os.dup2(output, 1)
+    os.dup2(output, 2)
+    try:
+        return int(importlib.import_module("refjs.server.commands.process").main(arguments))
+    except BaseException:  # noqa: BLE001 - the child must never return to the loop of its parent
+        traceback.print_exc()
+        return 2
+
+
+def main() -> None:
+    """Fork servers until standard input is closed, and then kill those that still run."""
+    os.setpgid(0, 0)
+    vars(profile)["DEFAULT"] = profile.profile(sys.argv[1])  # before the modules of the server read it
+    _preload()
+    signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # The kernel reaps the servers.
+    for line in sys.stdin:
+        pid = os.fork()
+        if pid == 0:
+            os._exit(_serve(**json.loads(line)))
+        print(pid, flush=True)
+    os.killpg(os.getpid(), signal.SIGKILL)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,44 @@
+"""The conformance vectors that need no control over the server, in every layout."""
+
+from __future__ import annotations
+
+from typing import Final
+
+import pytest
+
+from refjs.conform import corpus
+from refjs.conform.check_server import link_factory
+from refjs.conform.interpreter import Failure, VectorRun
+from refjs.conform.run import token_of
+from tests.differential.layouts.catalogue import FAMILIES
+from tests.differential.layouts.deployment import Deployment
+from tests.differential.layouts.pool import Servers
+from tests.released_server import followed
+
+ENTRIES: Final = [entry for entry in corpus.read() if entry.vector.need is None]
+
+
+def _failures(deployment: Deployment, entry: corpus.Entry) -> list[Failure]:
+    link = link_factory(deployment.url)()
+    run = VectorRun(link, {"u": token_of(entry.path)})
+    try:
+        run.run(entry.vector)
+    finally:
+        link.close_all()
+    return run.failures
+
+
+@pytest.mark.layouts(*FAMILIES[1:])
+@pytest.mark.parametrize("entry", ENTRIES, ids=lambda entry: entry.path)
+def test_vector(servers: Servers, entry: corpus.Entry) -> None:
+    """refjs meets every expectation of a vector that nats-server meets in the same layout."""
+    release = followed().release
+    if reason := corpus.reason_to_skip(
+        entry.vector, corpus.Profile(release, release, frozenset(entry.vector.features))
+    ):
+        pytest.skip(reason)
+    with servers.pair(reuse=True) as (real, ours):
+        failures = _failures(ours, entry)
+        expected = _failures(real, entry) if failures else []
+    unmet = {(failure.location, failure.expected) for failure in expected}
+    assert [failure for failure in failures if (failure.location, failure.expected) not in unmet] == []
