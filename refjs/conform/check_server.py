@@ -15,7 +15,7 @@ from refjs.conform.link import Link, SocketLink, TargetError, parse_url
 from refjs.conform.owned.server_pool import ServerPool
 from refjs.conform.redaction import public_target, public_url
 from refjs.conform.releases import named
-from refjs.conform.run import LinkFactory, Report, run
+from refjs.conform.run import LinkFactory, Report, run, strictly
 from refjs.conform.vector import VectorError
 from refjs.types.profile import DEFAULT
 from refjs.types.profile import profile as profile_of_release
@@ -34,6 +34,7 @@ def run_vectors(  # noqa: PLR0913 (many independent options)
     jobs: int = 8,
     start: str | None = None,
     release: str | None = None,
+    strict: bool = False,
 ) -> Report:
     """Run test vectors against the server at ``url`` and return the verdicts.
 
@@ -51,6 +52,9 @@ def run_vectors(  # noqa: PLR0913 (many independent options)
     the vectors that restart, kill or reconfigure a server also run. ``url`` is optional if the start command contains
     ``{port}``.
 
+    A vector that differs from nats-server only in ways that no official client acts on, such as the wording of an
+    error, gets the verdict ``deviates``. With ``strict``, it gets the verdict ``failed``.
+
     Raises ``TargetError`` if the server is unreachable. Raises ``VectorError`` if a vector file is invalid, no vector
     is selected, or the release is unknown.
     """
@@ -62,7 +66,8 @@ def run_vectors(  # noqa: PLR0913 (many independent options)
     entries = corpus.choose(corpus.read(files), globs, rules)
     if not entries:
         raise VectorError(f"No vector matches {' '.join([*globs, *rules])}.")
-    return check_server(url, entries, jobs=jobs, baseline=baseline, start=start, release=release)
+    report = check_server(url, entries, jobs=jobs, baseline=baseline, start=start, release=release)
+    return strictly(report, baseline) if strict else report
 
 
 def check_server(  # noqa: PLR0913 (many independent options)

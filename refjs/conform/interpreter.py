@@ -10,12 +10,14 @@ import base64
 import json
 import re
 from collections import deque
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import field, replace
 from itertools import count
 from typing import Final, assert_never, final
 
+from refjs.conform.differences import FieldDifference, differences, of_value
 from refjs.conform.frames import bytes_of, header_block_of, text_of
+from refjs.conform.imitation import Imitation, of_error_line
 from refjs.conform.limits import is_too_deep
 from refjs.conform.link import Link, TargetError
 from refjs.conform.matching import ABSENT, Difference, PatternError, Scope, assign, fill, fill_text, match, show
@@ -70,11 +72,12 @@ CLOSED: Final = "the server closed the connection"
 _STEP: Final = re.compile(r"steps\[(\d+)\]")
 _STATUS: Final = b"NATS/1.0 "
 _ERROR: Final = b'"error":'
+_ERROR_LINE: Final = re.compile(rb"-ERR [^\r\n]*\r\n")
 _MOST: Final = 64 << 20
 """The limit on bytes received per connection, which stops a faulty server from exhausting the test runner's memory."""
 _LONGEST_INFO: Final = 1 << 20
 _FAILURES: Final = 20
-"""A vector stops after this number of failures."""
+"""A vector stops after this number of failures, not counting those that no client acts on."""
 TIMEOUT: Final = 5 * SECOND
 _ASK_AGAIN: Final = 50 * MILLISECOND
 _TRANSCRIPT_LINE: Final = 400
@@ -94,14 +97,22 @@ class Failure:
     wanted: Message | None = None
     """The pattern that the received message did not match, or None if no message arrived."""
     received_message: MsgReceived | None = None
+    differences: Sequence[FieldDifference] = ()
+    """Every difference in the message, INFO or error line that the step received, if it received one."""
+
+    @property
+    def is_imitation(self) -> bool:
+        """Whether the step differed from nats-server only in ways that no official client acts on."""
+        return bool(self.differences) and all(each.imitation for each in self.differences)
 
     @property
     def lets_go_on(self) -> bool:
         """Whether the vector can continue after this failure.
 
-        A vector continues only if the mismatched response arrived and was neither a status message nor an error.
+        A vector continues after a difference that no client acts on. It also continues if the mismatched response
+        arrived and was neither a status message nor an error.
         """
-        return (
+        return self.is_imitation or (
             self.received_message is not None
             and not self.received_message.headers.startswith(_STATUS)
             and _ERROR not in self.received_message.payload
@@ -112,12 +123,17 @@ class _StepFailedError(Exception):
     """The server's behaviour did not match a step's expectation."""
 
     def __init__(
-        self, difference: Difference, wanted: Message | None = None, actual: MsgReceived | None = None
+        self,
+        difference: Difference,
+        wanted: Message | None = None,
+        actual: MsgReceived | None = None,
+        fields: Sequence[FieldDifference] = (),
     ) -> None:
         super().__init__(difference)
         self.difference = difference
         self.wanted = wanted
         self.actual = actual
+        self.fields = fields
 
 
 def step_index(location: str) -> int | None:
@@ -144,12 +160,16 @@ class VectorRun:
     _sids: int = 0
     _order: Iterator[int] = field(default_factory=count)
     _secrets: Secrets = field(default_factory=Secrets)
+    _tolerated: list[_StepFailedError] = field(default_factory=list)
+    """The differences in the current step that no client acts on, and that therefore did not end the step."""
 
     def __post_init__(self) -> None:
         self._secrets = Secrets(value for name, value in self.link.login.items() if name != "user")
 
     def run(self, vector: Vector) -> Failure | None:
         """Run the vector's main steps and its cleanup steps, and return the first failure.
+
+        A failure that no client acts on is returned only if the vector has no other failure.
 
         The vector keeps running after a response that does not match its pattern, unless the response is an error. The
         ``failures`` attribute collects every failure. Raises ``PatternError`` if a step uses a variable that no earlier
@@ -159,12 +179,12 @@ class VectorRun:
         try:
             self._do_all(vector.steps, "steps")
         except PatternError:  # An earlier failed step may have left a variable unset.
-            if not self.failures:
+            if all(each.is_imitation for each in self.failures):
                 raise
         found = list(self.failures)
         self._do_all(vector.cleanup, "cleanup")
         self.failures = found
-        return found[0] if found else None
+        return min(found, key=lambda each: each.is_imitation, default=None)
 
     def ask_info(self) -> dict[str, object]:
         """Connect and return the INFO object. Raise ``TargetError`` if the target is not a NATS server."""
@@ -184,23 +204,35 @@ class VectorRun:
         if isinstance(step, Repeat):
             return self._repeat(step, location)
         failure = self._do(step, location)
+        tolerated, self._tolerated = self._tolerated, []
+        if tolerated and sum(each.is_imitation for each in self.failures) < _FAILURES:
+            self.failures += [self._failure(each, step, location) for each in tolerated[:_FAILURES]]
         if failure is None:
             return True
         self.failures.append(failure)
-        return failure.lets_go_on and len(self.failures) < _FAILURES
+        return failure.lets_go_on and sum(not each.is_imitation for each in self.failures) < _FAILURES
 
     def _do(self, step: Single, location: str) -> Failure | None:
         try:
             self._step(step)
         except _StepFailedError as failed:
-            different = failed.difference
-            at = f" at {different.location}" if different.location else ""
-            described, actual = f"{different.expected}{at}", different.actual
-            actual = actual if actual in {NOTHING_RECEIVED, CLOSED} else self._secrets.redact(actual)
-            return Failure(location, _summary(step), described, actual, step, failed.wanted, failed.actual)
+            return self._failure(failed, step, location)
         except (TargetError, ProtocolError) as error:
             return Failure(location, _summary(step), "valid NATS protocol", self._secrets.redact(str(error)), step)
         return None
+
+    def _failure(self, failed: _StepFailedError, step: Single, location: str) -> Failure:
+        different = failed.difference
+        at = f" at {different.location}" if different.location else ""
+        described, actual = f"{different.expected}{at}", different.actual
+        actual = actual if actual in {NOTHING_RECEIVED, CLOSED} else self._secrets.redact(actual)
+        return Failure(location, _summary(step), described, actual, step, failed.wanted, failed.actual, failed.fields)
+
+    def _fail(self, failed: _StepFailedError) -> None:
+        """End the current step with ``failed``, unless no client acts on any of its differences."""
+        if not failed.fields or not all(each.imitation for each in failed.fields):
+            raise failed
+        self._tolerated.append(failed)
 
     def _repeat(self, step: Repeat, location: str) -> bool:
         for number in range(1, step.times + 1):
@@ -258,7 +290,7 @@ class VectorRun:
                 Difference("", "INFO", show(session.greeting) if session.greeting else _ended(session))
             )
         if step.info is not ABSENT:
-            self._match(step.info, json.loads(session.info))
+            self._check_info(fill(step.info, self.scope), json.loads(session.info))
         return session
 
     def _connect(self, step: Connect) -> None:
@@ -309,21 +341,26 @@ class VectorRun:
     def _recv(self, step: Recv) -> None:
         session = self._session(step.on)
         if step.line is not ABSENT:
-            self._recv_line(session, step)
+            self._recv_line(session, fill(step.line, self.scope), step.within)
             return
         wanted = self._raw_bytes(step.text, step.base64)
+        if _ERROR_LINE.fullmatch(wanted):  # An error with different wording has a different length.
+            self._recv_line(session, text_of(wanted.removesuffix(b"\r\n")), step.within)
+            return
         self._until(lambda: len(session.received) >= len(wanted) or session.closed, duration(step.within))
         got = session.received[: len(wanted)]
         if got != wanted:
             raise _StepFailedError(Difference("", show(text_of(wanted)), _seen(session, got)))
         session.received = session.received[len(wanted) :]
 
-    def _recv_line(self, session: Session, step: Recv) -> None:
-        self._until(lambda: b"\r\n" in session.received or session.closed, duration(step.within))
+    def _recv_line(self, session: Session, pattern: object, within: str) -> None:
+        self._until(lambda: b"\r\n" in session.received or session.closed, duration(within))
         line, found, rest = session.received.partition(b"\r\n")
         if not found:
-            raise _StepFailedError(Difference("", show(step.line), _seen(session, line)))
-        self._match(step.line, text_of(line))
+            raise _StepFailedError(Difference("", show(pattern), _seen(session, line)))
+        difference = match(pattern, text_of(line), self.scope)
+        if difference is not None:
+            self._fail(_StepFailedError(difference._replace(location=""), fields=_reworded(pattern, text_of(line))))
         session.received = rest
 
     def _closed(self, step: Closed) -> None:
@@ -408,7 +445,11 @@ class VectorRun:
         def fits(pattern: int, message: int) -> bool:
             return self._difference(patterns[pattern], taken[message], dict(self.scope)) is None
 
-        chosen = assign(len(patterns), len(taken), fits)
+        def nearly_fits(pattern: int, message: int) -> bool:
+            fields = differences(patterns[pattern], self._received(taken[message]), dict(self.scope))
+            return fits(pattern, message) or (bool(fields) and all(each.imitation for each in fields))
+
+        chosen = assign(len(patterns), len(taken), fits) or assign(len(patterns), len(taken), nearly_fits)
         if chosen is None:
             got = ", ".join(brief(message) for message in taken)
             raise _StepFailedError(Difference("", f"{len(patterns)} messages in any order", got))
@@ -441,23 +482,25 @@ class VectorRun:
 
     # ------------------------------------------------------------------------------------------------- helpers
 
-    def _check(self, difference: Difference | None) -> None:
-        if difference is not None:
-            raise _StepFailedError(difference)
-
     def _check_message(self, pattern: Message, message: MsgReceived, location: str = "") -> None:
         difference = self._difference(pattern, message, self.scope, location)
         if difference is not None:
             described = difference._replace(actual=f"{difference.actual}, in {brief(message)}")
-            raise _StepFailedError(described, pattern, message)
+            fields = differences(pattern, self._received(message), self.scope)
+            self._fail(_StepFailedError(described, pattern, message, fields))
 
     def _difference(
         self, pattern: Message, message: MsgReceived, scope: Scope, location: str = ""
     ) -> Difference | None:
-        return match_message(pattern, Received(message, self._name_of(message.sid)), scope, location)
+        return match_message(pattern, self._received(message), scope, location)
 
-    def _match(self, pattern: object, actual: object) -> None:
-        self._check(match(fill(pattern, self.scope), actual, self.scope))
+    def _received(self, message: MsgReceived) -> Received:
+        return Received(message, self._name_of(message.sid))
+
+    def _check_info(self, pattern: object, info: object) -> None:
+        difference = match(pattern, info, self.scope)
+        if difference is not None:
+            self._fail(_StepFailedError(difference, fields=list(of_value(pattern, info, "info", self.scope))))
 
     def _session(self, conn: str) -> Session:
         session = self._sessions.get(conn)
@@ -542,6 +585,17 @@ class VectorRun:
         text = self._secrets.redact(text_of(data[: 4 * _TRANSCRIPT_LINE]))
         shown = text[:_TRANSCRIPT_LINE].encode("unicode_escape").decode()
         self.transcript.append(prefix + shown + ("..." if len(text) > _TRANSCRIPT_LINE else ""))
+
+
+def _reworded(pattern: object, line: str) -> list[FieldDifference]:
+    """Return the difference between two ``-ERR`` lines if no client acts on it, or else an empty list."""
+    match pattern:
+        case str() if of_error_line(pattern, line):
+            return [FieldDifference("line", pattern, line, Imitation.PROTOCOL_ERROR)]
+        case {"$regex": str(regex)} if regex.startswith("-ERR ") and of_error_line(regex, line):
+            return [FieldDifference("line", regex, line, Imitation.PROTOCOL_ERROR)]
+        case _:
+            return []
 
 
 def _take(subscriptions: list[Subscription], count: int) -> list[MsgReceived]:

@@ -40,4 +40,6 @@ class Liveness:
 
 def is_unmet(failure: Failure | None) -> bool:
     """Return whether a vector failed while opening its first connection."""
-    return failure is not None and failure.location == "steps[0]" and isinstance(failure.asked, Connect | Open)
+    if failure is None or failure.differences:  # The server sent an INFO, although a wrong one.
+        return False
+    return failure.location == "steps[0]" and isinstance(failure.asked, Connect | Open)

@@ -23,15 +23,19 @@ class Received(NamedTuple):
 
 def match_message(pattern: Message, received: Received, scope: Scope, location: str = "") -> Difference | None:
     """Return the first difference between a message and its pattern, and save captured values in ``scope``."""
-    for name, read in FACETS.items():
+    for name in FACETS:
         wanted: Json = getattr(pattern, name)
         if wanted is not ABSENT:
             filled = fill(wanted, scope)
-            actual = _headers(received, filled) if name == "headers" else read(received)
-            difference = match(filled, actual, scope, f"{location}{name}")
+            difference = match(filled, part_of(received, name, filled), scope, f"{location}{name}")
             if difference is not None:
                 return difference
     return None
+
+
+def part_of(received: Received, name: str, pattern: Json) -> Json:
+    """Return the part of a message that the pattern field ``name`` checks, in the form that ``pattern`` expects."""
+    return _headers(received, pattern) if name == "headers" else FACETS[name](received)
 
 
 def brief(message: MsgReceived) -> str:

@@ -11,7 +11,7 @@ from rich.table import Table
 from rich.text import Text
 
 from refjs.conform.corpus import NO_FEATURE, OTHER_RELEASE
-from refjs.conform.run import LOST, NO_LOGIN, NO_TIME, NOT_CHECKED, Outcome, Report, Verdict
+from refjs.conform.run import BROKEN, LOST, NO_LOGIN, NO_TIME, NOT_CHECKED, Outcome, Report, Verdict
 from refjs.terminal import printable
 from refjs.types.units import SECOND
 
@@ -29,6 +29,7 @@ _SKIP_LABELS: Final = {
     NO_FEATURE: "needing a feature that the server lacks",
     NO_LOGIN: "unable to log in",
     NO_TIME: "beyond the --budget",
+    BROKEN: "after an internal error",
     LOST: "after the server became unreachable",
 }
 """Maps the prefix of each skip reason to its label in the summary of skipped vectors."""

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import suppress
-from dataclasses import field
+from dataclasses import field, replace
 from enum import StrEnum, unique
 from functools import partial
 from itertools import chain
@@ -13,6 +13,7 @@ from typing import Final, TypeAlias, final
 
 from refjs.conform.concurrency import side_by_side
 from refjs.conform.corpus import Entry, Profile, profile_of, reason_to_skip
+from refjs.conform.internal_error import InternalError, recorded
 from refjs.conform.interpreter import Failure, VectorRun
 from refjs.conform.link import Link, TargetError
 from refjs.conform.liveness import Liveness, is_unmet
@@ -32,6 +33,9 @@ The full skip reason goes on to name the missing capability.
 LOST: Final = "not run: the server became unreachable"
 NO_TIME: Final = "not run: the time budget ran out"
 NO_LOGIN: Final = "not run: the vector uses a raw connection, which does not log in"
+BROKEN: Final = "not run: refjs had an internal error"
+IMITATION: Final = "differs from nats-server only in ways that no official client acts on"
+"""The reason for the verdict ``deviates`` if a vector checks a MUST rule."""
 
 TOKEN_LENGTH: Final = 8
 _CHANCE_MAX: Final = 10
@@ -50,7 +54,7 @@ class Verdict(StrEnum):
 
     PASSED = "passed"
     FAILED = "failed"
-    DEVIATES = "deviates"  # A vector that tests optional behaviour (level SHOULD or MAY) failed.
+    DEVIATES = "deviates"  # The behaviour is optional (level SHOULD or MAY), or no official client depends on it.
     EXPECTED = "expected"  # The vector failed, but the baseline file lists it as an accepted failure.
     SKIPPED = "skipped"
 
@@ -82,10 +86,23 @@ class Report:
     outcomes: list[Outcome]
     lost: str = ""
     """The error message if the server became unreachable during the run, or else an empty string."""
+    errors: list[InternalError] = field(default_factory=list)
+    """The bugs in refjs that kept vectors from running."""
 
     def count(self, *verdicts: Verdict) -> int:
         """Return how many vectors ended with one of ``verdicts``."""
         return sum(outcome.verdict in verdicts for outcome in self.outcomes)
+
+
+def strictly(report: Report, baseline: Mapping[str, str] | None = None) -> Report:
+    """Return a copy of ``report`` in which every difference from nats-server fails a MUST vector."""
+    outcomes = list(report.outcomes)
+    for index, each in enumerate(outcomes):
+        if each.reason == IMITATION:
+            reason = (baseline or {}).get(each.entry.vector.id)
+            verdict = Verdict.FAILED if reason is None else Verdict.EXPECTED
+            outcomes[index] = replace(each, verdict=verdict, reason=reason or "")
+    return replace(report, outcomes=outcomes)
 
 
 def token_of(text: str) -> str:
@@ -144,6 +161,8 @@ def run(  # noqa: PLR0913 (many independent options)
     expected = baseline or {}
     timeouts = TimeoutTracker()
     liveness = Liveness(partial(probe, connect, release))
+    errors: list[InternalError] = []
+    more = _until_error(more, errors)
 
     def check_server(entry: Entry, time: str = "") -> Outcome:
         vector = entry.vector
@@ -151,7 +170,13 @@ def run(  # noqa: PLR0913 (many independent options)
         if shared and liveness.lost:
             return Outcome(entry, Verdict.SKIPPED, LOST)
         reach = connect if pool is None or vector.need is None else partial(pool.connect, vector)
-        outcome = _check_server(entry, reach, profile, f"{salt} {vector.id}{time}", expected, timeouts)
+        try:
+            outcome = _check_server(entry, reach, profile, f"{salt} {vector.id}{time}", expected, timeouts)
+        except (TargetError, VectorError, OSError):
+            raise
+        except Exception as error:  # noqa: BLE001 (the other verdicts must survive any bug)
+            errors.append(InternalError.of(f"running {vector.id}", error))
+            outcome = Outcome(entry, Verdict.SKIPPED, BROKEN)
         if shared:
             liveness.note(outcome.failure)
         if not time:
@@ -159,20 +184,27 @@ def run(  # noqa: PLR0913 (many independent options)
         return outcome
 
     if jobs == 1 and pool is None:
-        return _reported(target, profile, [check_server(entry) for entry in chain(entries, more)], liveness)
+        return _reported(target, profile, [check_server(entry) for entry in chain(entries, more)], liveness, errors)
     checked = _side_by_side(check_server, entries, more, jobs, pool)
     outcomes = {id(entry): None for entry in entries} | {id(each.entry): each for each in checked}
-    failed = [each.entry for each in checked if each.failure is not None]
+    failed = [each.entry for each in checked if each.failure is not None and not each.failure.is_imitation]
     if len(failed) <= min(_CHANCE_MAX, len(checked) // _CHANCE_MAX):
         outcomes |= {id(entry): check_server(entry, " again") for entry in failed}
-    return _reported(target, profile, [each for each in outcomes.values() if each is not None], liveness)
+    return _reported(target, profile, [each for each in outcomes.values() if each is not None], liveness, errors)
 
 
-def _reported(target: str, profile: Profile, outcomes: list[Outcome], liveness: Liveness) -> Report:
+def _until_error(entries: Iterable[Entry], errors: list[InternalError]) -> Iterator[Entry]:
+    with recorded(errors, "generating vectors"):
+        yield from entries
+
+
+def _reported(
+    target: str, profile: Profile, outcomes: list[Outcome], liveness: Liveness, errors: list[InternalError]
+) -> Report:
     """Build the report. If the server became unreachable, vectors that could not connect count as skipped."""
     if liveness.lost:
         outcomes = [Outcome(each.entry, Verdict.SKIPPED, LOST) if is_unmet(each.failure) else each for each in outcomes]
-    return Report(target, profile, outcomes, liveness.lost)
+    return Report(target, profile, outcomes, liveness.lost, errors)
 
 
 def _side_by_side(
@@ -229,10 +261,10 @@ def _check_server(
     finally:
         _close(link)
     if foreseen is None:
-        timeouts.note(entry.vector, failure)
+        timeouts.note(entry.vector, None if failure is None or failure.is_imitation else failure)
     elif failure is None or failure.lets_go_on:
         vector_run.failures.append(foreseen)
-        failure = failure or foreseen
+        failure = foreseen if failure is None or failure.is_imitation else failure
     verdict, reason = _verdict(entry.vector, failure, expected)
     return Outcome(
         entry, verdict, reason, failure, vector_run.transcript, elapsed, vector_run.failures, vector_run.scope
@@ -248,6 +280,8 @@ def _close(link: Link) -> None:
 def _verdict(vector: Vector, failure: Failure | None, expected: Mapping[str, str]) -> tuple[Verdict, str]:
     if failure is None:
         return Verdict.PASSED, ""
+    if failure.is_imitation and vector.level == "MUST":
+        return Verdict.DEVIATES, IMITATION
     if vector.id in expected:
         return Verdict.EXPECTED, expected[vector.id]
     return (Verdict.FAILED if vector.level == "MUST" else Verdict.DEVIATES), ""

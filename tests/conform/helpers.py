@@ -2,8 +2,22 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from functools import cache
+
+from refjs.conform import corpus
 from refjs.conform.corpus import OTHER_RELEASE
-from refjs.conform.run import Report, Verdict
+from refjs.conform.inprocess import in_process
+from refjs.conform.run import Report, Verdict, run
+from tests.conform.foreign import Change, Disguised
+
+_built_in = cache(corpus.read)
+
+
+def disguised(globs: Sequence[str], *changes: Change) -> Report:
+    """Run the matching built-in vectors in virtual time, against refjs with ``changes`` applied to its traffic."""
+    connect = in_process()
+    return run("it", lambda: Disguised(connect(), *changes), corpus.choose(_built_in(), list(globs), []), salt="")
 
 
 def complaints(report: Report) -> list[str]:

@@ -7,7 +7,7 @@ from typing import Final
 import pytest
 
 from refjs.conform import corpus
-from refjs.conform.run import Report, Verdict, run
+from refjs.conform.run import Report, run
 from tests.conform import mutants
 from tests.conform.mutants import Mutant, misspoken, rewritten
 
@@ -165,7 +165,7 @@ MUTANTS: Final = (
 
 def failing(report: Report) -> set[str]:
     """Return the ids of the vectors that are not met."""
-    return {each.entry.vector.id for each in report.outcomes if each.verdict is Verdict.FAILED}
+    return {each.entry.vector.id for each in report.outcomes if each.failure is not None}
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)

@@ -116,7 +116,7 @@ def _differing(expected: Iterable[tuple[str, Trace, dict[str, list[Json]]]]) -> 
 
 def _failing_vectors() -> Iterator[tuple[str, str]]:
     with time_limit(_VECTORS_SECONDS_MAX):
-        outcomes = run_vectors(IN_PROCESS, jobs=1).outcomes
+        outcomes = run_vectors(IN_PROCESS, jobs=1, strict=True).outcomes
     for outcome in outcomes:
         if outcome.verdict is Verdict.FAILED and outcome.failure is not None:
             yield f"vector {outcome.entry.path}", f"{outcome.failure.actual} instead of {outcome.failure.expected}"

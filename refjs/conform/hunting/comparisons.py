@@ -26,7 +26,7 @@ from refjs.conform.traces.replay import find
 from refjs.conform.traces.run import Finding, try_here
 from refjs.conform.traces.stage import Performer, Stage
 from refjs.conform.traces.stretch import stretched
-from refjs.conform.traces.trace import Request, Trace
+from refjs.conform.traces.trace import Request, Restart, Trace
 from refjs.types.profile import DEFAULT, Profile
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 
@@ -82,6 +82,8 @@ class Target(NamedTuple):
 
     On a busy machine, the concurrency drops to as little as half, so that steps are still sent on time.
     """
+    strict: bool = True
+    """Whether differences that no official client acts on count as differences."""
 
     def comparison(self, need: Need) -> Comparison:
         """Return a new ``Comparison`` for traces that need restarts, real time or neither, as ``need`` says."""
@@ -227,7 +229,7 @@ class InSteps(_Concurrent):
 
         def evaluate(recording: Recording) -> Finding | None:
             expected, actual = said(ours), said(observe(recording))
-            mismatch = compare_as(self._target.profile, expected, actual, ANY_TIME)
+            mismatch = compare_as(self._target.profile, expected, actual, ANY_TIME, strict=self._target.strict)
             if mismatch is None:
                 return None
             return Finding(trace, mismatch, expected, actual, is_outlived(trace, recording, mismatch.lane))
@@ -249,7 +251,8 @@ class _OnSchedule(Performer):
 def _find_timed(target: Target, trace: Trace, speed: int, recording: Recording, *, jitter: bool) -> Finding | None:
     """Compare the recording of a slowed-down trace with refjs. The returned finding holds the original trace."""
     factor = target.factors[speed]
-    finding = find(stretched(trace, factor), recording, factor, target.profile, jitter=jitter and speed != FAST)
+    jitter = jitter and speed != FAST
+    finding = find(stretched(trace, factor), recording, factor, target.profile, jitter=jitter, strict=target.strict)
     return finding and finding._replace(trace=trace)
 
 
@@ -275,6 +278,10 @@ class InTime(_Concurrent):
         return _OnSchedule(stretched(trace, factor)), evaluate
 
 
+def _kills(trace: Trace) -> list[bool]:
+    return [step.kill for step in trace.steps if isinstance(step, Restart)]
+
+
 @final
 class Interrupted(Comparison):
     """Plays traces that restart the server. The traces run in batches, so that one restart serves many traces."""
@@ -296,6 +303,11 @@ class Interrupted(Comparison):
         # Traces that must be played slowly are rare, so run the slowest batch first.
         speed = max(speed for _, speed in self._next.values())
         batch = {prefix: trace for prefix, (trace, wanted) in self._next.items() if wanted == speed}
+        if speed != FAST:
+            # If one trace kills the server, it is killed for the whole batch. A trace that is being confirmed must
+            # get exactly the restarts that it asks for.
+            kills = _kills(next(iter(batch.values())))
+            batch = {prefix: trace for prefix, trace in batch.items() if _kills(trace) == kills}
         self._next = {prefix: each for prefix, each in self._next.items() if prefix not in batch}
         slower = [stretched(trace, target.factors[speed]) for trace in batch.values()]
         link = SocketLink(target.url)

@@ -10,12 +10,12 @@ from typing import Final, NamedTuple
 import msgspec
 
 from refjs.conform.deviation import Deviation
+from refjs.conform.differences import expected_summary
 from refjs.conform.interpreter import NOTHING_RECEIVED, Failure
 from refjs.conform.matching import Json
 from refjs.conform.releases import known
 from refjs.conform.reports.attribution import keywords_of, ranked
 from refjs.conform.reports.contrast import Kind, contrast_of, endpoint, step_of
-from refjs.conform.reports.differences import differences, expected_summary
 from refjs.conform.reports.features import feature_in, feature_of
 from refjs.conform.reports.vector_steps import steps_of
 from refjs.conform.run import Outcome, Report, Verdict
@@ -137,7 +137,7 @@ def _of_failure(deviation: Deviation, failure: Failure, step: Step | None, outco
         )
         return
     found = False
-    for location, expected, actual in differences(failure.wanted, failure.received_message, outcome.names):
+    for location, expected, actual, _ in failure.differences:
         yield msgspec.structs.replace(
             deviation,
             place=f"[0].{location}",

@@ -17,6 +17,7 @@ from functools import lru_cache
 from time import strptime
 from typing import Final, NamedTuple
 
+from refjs.conform import imitation
 from refjs.conform.frames import text_of
 from refjs.conform.matching import Json
 from refjs.conform.traces.play import Heard, Recording
@@ -42,6 +43,7 @@ ANY_TIME: Final = 1 << 62
 """A tolerance that is large enough to disable the comparison of times."""
 
 _EVENTS: Final = ("io.nats.jetstream.advisory.", "io.nats.jetstream.metric.")
+_STATUS: Final = re.compile(r"NATS/1\.0 (\d+) ?([^\r]*)(.*)", re.DOTALL)
 _MOMENT: Final = re.compile(r"@(-?\d+)")
 _ERROR_TEXT: Final = re.compile(r"(?:json: cannot unmarshal|Time\.UnmarshalJSON:)[^\r]*")
 """Matches the error text that Go's JSON decoder produces for a value of the wrong type."""
@@ -91,7 +93,7 @@ def observe(recording: Recording) -> Observations:
 def agrees(recording: Recording, lane: str, expected: Sequence[Json]) -> bool:
     """Return whether the request or subscription ``lane`` received the ``expected`` messages, ignoring all times."""
     heard = [_describe(each, recording) for each in recording.lanes.get(lane, ())]
-    return _compare(list(expected), heard, "", ANY_TIME) is None
+    return _compare(list(expected), heard, "", ANY_TIME, strict=False) is None
 
 
 def body_of(described: Json) -> dict[str, Json]:
@@ -105,28 +107,31 @@ def without_times(described: Json) -> str:
     return _MOMENT.sub("@", json.dumps(described))
 
 
-def compare(ours: Observations, theirs: Observations, tolerance: int) -> Mismatch | None:
+def compare(ours: Observations, theirs: Observations, tolerance: int, *, strict: bool = True) -> Mismatch | None:
     """Return the first difference between two servers' recorded messages, or None if they match.
 
-    ``tolerance`` is the largest allowed difference between two times, in milliseconds.
+    ``tolerance`` is the largest allowed difference between two times, in milliseconds. Unless ``strict`` is set,
+    differences that no official client acts on are ignored.
     """
     for lane in [*ours, *(lane for lane in theirs if lane not in ours)]:
-        found = _compare(list(ours.get(lane, [])), list(theirs.get(lane, [])), "", tolerance)
+        found = _compare(list(ours.get(lane, [])), list(theirs.get(lane, [])), "", tolerance, strict=strict)
         if found is not None:
             location, our_value, their_value = found
             return Mismatch(lane, location, our_value, their_value)
     return None
 
 
-def compare_as(profile: Profile, ours: Observations, theirs: Observations, tolerance: int) -> Mismatch | None:
+def compare_as(
+    profile: Profile, ours: Observations, theirs: Observations, tolerance: int, *, strict: bool = True
+) -> Mismatch | None:
     """Return the first difference between two servers' recorded messages, or None if they match.
 
     If ``profile`` belongs to an older nats-server release line, error descriptions are ignored, because older releases
     word them differently.
     """
     if profile.api_level == DEFAULT.api_level:
-        return compare(ours, theirs, tolerance)
-    return compare(_without_words(ours), _without_words(theirs), tolerance)
+        return compare(ours, theirs, tolerance, strict=strict)
+    return compare(_without_words(ours), _without_words(theirs), tolerance, strict=strict)
 
 
 def _without_words(lanes: Observations) -> Observations:
@@ -288,25 +293,49 @@ needed.
 # -- comparing
 
 
-def _compare(ours: Json, theirs: Json, location: str, tolerance: int) -> tuple[str, Json, Json] | None:
+def _compare(ours: Json, theirs: Json, location: str, tolerance: int, *, strict: bool) -> tuple[str, Json, Json] | None:
     if isinstance(ours, dict) and isinstance(theirs, dict):
-        if list(ours) != list(theirs):
+        # Any other JSON payload was published by a client, and must arrive unchanged.
+        strict = strict or (location.endswith("].json") and not imitation.is_api_response(ours))
+        if list(ours) != list(theirs) and (strict or not _has_same_fields(ours, theirs, location)):
             return location, ours, theirs
-        pairs = [(f"{location}.{key}", ours[key], theirs[key]) for key in ours]
+        pairs = [(f"{location}.{key}", ours[key], theirs[key]) for key in ours if key in theirs]
     elif isinstance(ours, list) and isinstance(theirs, list):
         pairs = [(f"{location}[{index}]", *pair) for index, pair in enumerate(zip(ours, theirs, strict=False))]
     elif isinstance(ours, str) and isinstance(theirs, str):
-        return None if _same_text(ours, theirs, tolerance) else (location, ours, theirs)
+        same = _same_text(ours, theirs, tolerance) or (not strict and _is_reworded(ours, theirs, location))
+        return None if same else (location, ours, theirs)
     else:
         return None if ours == theirs and type(ours) is type(theirs) else (location, ours, theirs)
     for each, our_value, their_value in pairs:
-        found = _compare(our_value, their_value, each, tolerance)
+        found = _compare(our_value, their_value, each, tolerance, strict=strict)
         if found is not None:
             return found
     if isinstance(ours, list) and isinstance(theirs, list) and len(ours) != len(theirs):
         at = min(len(ours), len(theirs))
         return f"{location}[{at}]", ours[at:], theirs[at:]
     return None
+
+
+def _has_same_fields(ours: Mapping[str, Json], theirs: Mapping[str, Json], location: str) -> bool:
+    """Return whether two objects have the same fields, apart from their order and fields that no client acts on."""
+    parent = location.partition("].")[2]
+    return all(imitation.of_missing_field(parent, name, ours[name]) for name in ours.keys() - theirs.keys()) and all(
+        imitation.of_extra_field(parent, name, theirs[name]) for name in theirs.keys() - ours.keys()
+    )
+
+
+def _is_reworded(ours: str, theirs: str, location: str) -> bool:
+    """Return whether two strings differ only in wording that no client acts on."""
+    path = location.partition("].")[2]
+    if not path:
+        return imitation.of_error_line(f"-ERR {ours}", f"-ERR {theirs}") is not None
+    if path != "headers":
+        return imitation.of_value(path, ours, theirs) is not None
+    expected, actual = _STATUS.fullmatch(ours), _STATUS.fullmatch(theirs)
+    if expected is None or actual is None or expected.group(1, 3) != actual.group(1, 3):
+        return False
+    return imitation.of_value("description", expected[2], actual[2]) is not None
 
 
 def _same_text(ours: str, theirs: str, tolerance: int) -> bool:

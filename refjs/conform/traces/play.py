@@ -482,7 +482,7 @@ class _PlayerGroup:
         """Schedule a trace's next step, which supersedes any earlier queue entry for that trace."""
         player = self._players[name]
         if player.finished:
-            del self._due[name]
+            self._due.pop(name, None)  # A trace that lost its connection while waiting for a restart has no entry.
         elif self._due.get(name) != player.due():
             self._due[name] = player.due()
             heappush(self._queue, (self._due[name], name))

@@ -30,12 +30,13 @@ _LATE_TIMERS: Final = (350, 700, 1100)
 
 
 def find(
-    trace: Trace, recording: Recording, factor: int, profile: Profile = DEFAULT, *, jitter: bool
+    trace: Trace, recording: Recording, factor: int, profile: Profile = DEFAULT, *, jitter: bool, strict: bool = True
 ) -> Finding | None:
     """Return the first difference between a server's recorded replies and the replies of refjs, or None.
 
     ``factor`` is the factor by which the trace was slowed down. With ``jitter``, a difference is ignored if refjs
-    matches the server after the steps are shifted by a few milliseconds.
+    matches the server after the steps are shifted by a few milliseconds. ``strict`` has the same meaning as for
+    ``compare``.
     """
     played = at_times(trace, recording)
     restarts, tolerance = bool(recording.absences), factor * TOLERANCE
@@ -44,7 +45,7 @@ def find(
     def differs(played: Trace) -> tuple[Observations, Mismatch | None]:
         ours = said(try_here(played, profile), restarts=restarts)
         known = corrected(ours, theirs, tolerance, killed=recording.killed) if restarts else theirs
-        return ours, compare_as(profile, ours, known, tolerance)
+        return ours, compare_as(profile, ours, known, tolerance, strict=strict)
 
     ours, mismatch = differs(played)
     if mismatch is None:

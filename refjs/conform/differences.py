@@ -1,0 +1,218 @@
+"""Lists every difference between a message and its pattern, and describes patterns in readable form."""
+
+from __future__ import annotations
+
+import base64
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Final, NamedTuple, TypeAlias
+
+from refjs.conform import imitation
+from refjs.conform.frames import text_of
+from refjs.conform.imitation import Imitation
+from refjs.conform.matching import ABSENT, Absent, Json, Scope, assign, fill, is_matcher, match, show
+from refjs.conform.message import FACETS, Received, part_of
+from refjs.conform.vector import Message
+
+Object: TypeAlias = Mapping[str, Json]
+
+_WORDS: Final = {"$type": "any {}", "$regex": "text matching {}", "$size": "of length {}", "$base64": "base64 of {}"}
+_OBJECTS: Final = ("$exact", "$object")
+
+
+class FieldDifference(NamedTuple):
+    """One difference, with its path in the message and the expected and actual values.
+
+    For a missing or unexpected field, ``location`` is the path of the enclosing object. One of the two values is then
+    an object with only that field, and the other is an empty object.
+    """
+
+    location: str
+    expected: Json
+    actual: Json
+    imitation: Imitation | None = None
+    """The kind of difference if no official client acts on it, or None if a client or an application may."""
+
+
+def differences(wanted: Message, received: Received, scope: Scope) -> list[FieldDifference]:
+    """Return every difference between a message and its pattern, and save the captured values in ``scope``."""
+    asked = {name: fill(pattern, scope) for name in FACETS if (pattern := getattr(wanted, name)) is not ABSENT}
+    names = (*asked, "status", "description", "text", "reply", "headers")
+    return of_message(asked, {name: part_of(received, name, asked.get(name)) for name in names}, scope)
+
+
+def of_message(asked: Object, parts: Object, scope: Scope) -> list[FieldDifference]:
+    """Return every difference between the ``parts`` of a message and the patterns for those parts.
+
+    If the status differs, or only one of the two responses is an error, the other parts are not compared.
+    """
+    status = parts.get("status")
+    if match(asked.get("status"), status, scope) is not None:
+        payload = parts.get("text", parts.get("json"))
+        actual = payload if status is None else f"NATS/1.0 {status} {parts['description']}".strip()
+        return [FieldDifference("", _summary(asked), actual)]
+    # A delivery or a direct get carries a client's payload, in which every byte matters.
+    from_server = not parts.get("headers") and not parts.get("reply")
+    found: list[FieldDifference] = []
+    for name, pattern in asked.items():
+        actual = parts.get(name, ABSENT)
+        if name == "text" and from_server and pattern != actual:
+            found += _of_text(pattern, actual, scope)
+        elif name == "json" and isinstance(actual, dict):
+            found += _of_response(pattern, actual, scope)
+        else:
+            found += of_value(pattern, actual, name, scope)
+    return found
+
+
+def _of_text(pattern: Json, actual: Json, scope: Scope) -> Iterable[FieldDifference]:
+    """Compare two payloads. If both are API responses, they are compared field by field."""
+    expected, came = imitation.api_response(pattern), imitation.api_response(actual)
+    if expected is None or came is None:
+        return of_value(pattern, actual, "text", scope)
+    fields = list(_of_response(exactly(expected), came, scope))
+    return fields or [FieldDifference("text", pattern, actual, Imitation.JSON_LAYOUT)]
+
+
+def exactly(value: Json) -> Json:
+    """Return the pattern that matches only ``value``."""
+    if isinstance(value, dict):
+        return {"$exact": {name: exactly(each) for name, each in value.items()}}
+    return [exactly(each) for each in value] if isinstance(value, list) else value
+
+
+def _of_response(pattern: Json, actual: Object, scope: Scope) -> Iterator[FieldDifference]:
+    """Compare two JSON responses. If their errors differ in more than wording, only the errors are reported."""
+    asked = members_of(pattern)
+    wanted, came = asked.get("error", ABSENT), actual.get("error", ABSENT)
+    wanted = ABSENT if isinstance(wanted, dict) and "$absent" in wanted else wanted
+    fields = list(of_value(pattern, actual, "json", scope))
+    if not fields:
+        return
+    if isinstance(wanted, Absent) != isinstance(came, Absent):
+        yield FieldDifference("json", {} if isinstance(wanted, Absent) else {"error": example(wanted)}, dict(actual))
+    elif any(each.location.startswith("json.error") and each.imitation is None for each in fields):
+        yield FieldDifference("json", {"error": example(wanted)}, {"error": came})
+    else:
+        yield from fields
+
+
+def of_value(pattern: Json, actual: object, location: str, scope: Scope) -> Iterator[FieldDifference]:
+    """Yield every difference between a JSON value and a pattern whose variables are already substituted."""
+    if match(pattern, actual, scope) is None:
+        return
+    found: list[FieldDifference] = []
+    if isinstance(pattern, dict) and isinstance(actual, dict):
+        found = list(_of_object(pattern, actual, location, scope))
+    elif isinstance(actual, list):
+        found = list(_of_list(pattern, actual, location, scope))
+    if not found:
+        expected, came = example(pattern), None if isinstance(actual, Absent) else actual
+        if isinstance(pattern, dict) and "$base64" in pattern:
+            expected, came = example(pattern["$base64"]), _decoded(came)
+        found = [FieldDifference(location, expected, came, imitation.of_value(location, expected, came))]
+    yield from found
+
+
+def _of_object(pattern: Object, actual: Object, location: str, scope: Scope) -> Iterator[FieldDifference]:
+    if is_matcher(pattern):
+        others = {name: each for name, each in pattern.items() if name not in _OBJECTS}
+        if match(others, actual, scope) is not None:
+            return
+    asked = members_of(pattern)
+    for name, each in asked.items():
+        if name not in actual:
+            if match(each, ABSENT, scope) is not None:
+                expected = example(each)
+                yield FieldDifference(
+                    location, {name: expected}, {}, imitation.of_missing_field(location, name, expected)
+                )
+        elif isinstance(each, dict) and "$absent" in each:
+            yield _extra(location, name, actual[name])
+        else:
+            yield from of_value(each, actual[name], f"{location}.{name}", scope)
+    if "$exact" in pattern:
+        yield from (_extra(location, name, value) for name, value in actual.items() if name not in asked)
+
+
+def _extra(location: str, name: str, value: Json) -> FieldDifference:
+    return FieldDifference(location, {}, {name: value}, imitation.of_extra_field(location, name, value))
+
+
+def _of_list(pattern: Json, actual: list[Json], location: str, scope: Scope) -> Iterator[FieldDifference]:
+    """Compare the objects in two lists of equal length. Yield nothing if the lists can only be compared as a whole."""
+    unordered = isinstance(pattern, dict) and pattern.keys() == {"$unordered"}
+    wanted = pattern["$unordered"] if isinstance(pattern, dict) and unordered else pattern
+    if not isinstance(wanted, list) or len(wanted) != len(actual) or not all(isinstance(each, dict) for each in actual):
+        return
+
+    def fits(first: int, second: int) -> bool:
+        return all(each.imitation for each in of_value(wanted[first], actual[second], location, dict(scope)))
+
+    order = assign(len(wanted), len(actual), fits) if unordered else range(len(actual))
+    for number, index in enumerate(order or ()):
+        yield from of_value(wanted[number], actual[index], f"{location}[{index}]", scope)
+
+
+def _decoded(value: Json) -> Json:
+    try:
+        return text_of(base64.b64decode(str(value), validate=True))
+    except ValueError:
+        return value
+
+
+def members_of(pattern: Json) -> Object:
+    """Return the fields that a pattern requires of an object, or an empty dict if it requires none."""
+    if not isinstance(pattern, dict):
+        return {}
+    if not is_matcher(pattern):
+        return pattern
+    inner = next((pattern[name] for name in _OBJECTS if name in pattern), None)
+    return inner if isinstance(inner, dict) else {}
+
+
+def example(pattern: Json) -> Json:
+    """Return a readable example of a value that matches the pattern."""
+    if isinstance(pattern, list):
+        return [example(each) for each in pattern]
+    if not isinstance(pattern, dict):
+        return pattern
+    if not is_matcher(pattern) or any(name in pattern for name in _OBJECTS):
+        present = members_of(pattern).items()
+        return {name: example(each) for name, each in present if not (isinstance(each, dict) and "$absent" in each)}
+    tokens = pattern.get("$tokens")
+    if isinstance(tokens, list):
+        return ".".join(str(example(token)) for token in tokens)
+    return example(pattern["$unordered"]) if "$unordered" in pattern else _in_words(pattern)
+
+
+def _in_words(pattern: Object) -> str:
+    match pattern:
+        case {"$range": [low, None]}:
+            return f"at least {low}"
+        case {"$range": [None, high]}:
+            return f"at most {high}"
+        case {"$range": [low, high]}:
+            return f"between {low} and {high}"
+        case {"$approx": [value, tolerance]}:
+            return f"within {tolerance} of {value}"
+        case {"$one_of": choices}:
+            return f"one of {show(example(choices))}"
+        case {"$contains": items}:
+            return f"a list that contains {show(example(items))}"
+        case {"$absent": _}:
+            return "absent"
+        case _:
+            words = (text.format(example(pattern[name])) for name, text in _WORDS.items() if name in pattern)
+            return next(words, "any value")
+
+
+def expected_summary(wanted: Message) -> Json:
+    """Return a readable example of the status or the payload that a message pattern expects."""
+    return _summary({name: pattern for name in FACETS if (pattern := getattr(wanted, name)) is not ABSENT})
+
+
+def _summary(asked: Object) -> Json:
+    status, description = asked.get("status"), asked.get("description")
+    if isinstance(status, int):
+        return f"NATS/1.0 {status} {description if isinstance(description, str) else ''}".strip()
+    return example(asked.get("json", asked.get("text", "a message")))

@@ -1,0 +1,41 @@
+"""Records bugs in the oracle itself, so that a run can continue and its report can mention them."""
+
+from __future__ import annotations
+
+import traceback
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Final, NamedTuple
+
+INTERNAL_ERROR: Final = 5
+"""The exit code of a command that met an internal error."""
+_LONGEST: Final = 200
+
+
+class InternalError(NamedTuple):
+    """An unexpected exception in the oracle. ``during`` names the activity that it interrupted."""
+
+    during: str
+    error: str
+    stack: str = ""
+    """The file, line and function of each stack frame, for a bug report. It contains no values."""
+
+    @classmethod
+    def of(cls, during: str, error: BaseException) -> InternalError:
+        """Describe an exception that has been caught."""
+        frames = traceback.extract_tb(error.__traceback__)
+        stack = " > ".join(f"{Path(frame.filename).name}:{frame.lineno} {frame.name}" for frame in frames)
+        return cls(during, f"{type(error).__name__}: {error}"[:_LONGEST], stack)
+
+    def __str__(self) -> str:
+        return f"refjs had an internal error while {self.during} ({self.error})."
+
+
+@contextmanager
+def recorded(errors: list[InternalError], during: str) -> Iterator[None]:
+    """Append any exception in the ``with`` block to ``errors``, and continue after the block."""
+    try:
+        yield
+    except Exception as error:  # noqa: BLE001 (the results so far must survive any bug)
+        errors.append(InternalError.of(during, error))
