@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final, final
 
 from refjs.account.account import Account
@@ -50,6 +51,7 @@ class Connection(Client):
         "max_subscriptions",
         "named",
         "nonce",
+        "on_error",
         "options",
         "out",
         "out_bytes",
@@ -128,10 +130,14 @@ class Connection(Client):
         self.stopped: Nanos = 0
         """The time at which the connection closed. ``reason`` holds the cause."""
         self.reason = ""
+        self.on_error: Callable[[Connection, str], None] | None = None
+        """The callback that reports each ``-ERR`` to the server's observer, if the server has one."""
 
     def error(self, text: str) -> None:
         """Send ``-ERR 'text'`` and keep the connection open (PRO-OPS-015)."""
         self.out.append(encode.err(text))
+        if self.on_error is not None:
+            self.on_error(self, text)
 
     def fail(self, text: str) -> None:
         """Close the connection, first sending ``-ERR 'text'`` unless ``text`` is empty (PRO-OPS-003)."""

@@ -32,6 +32,7 @@ from refjs.wire import encode
 from refjs.wire.encode import SIZE_LINES, SIZE_LINES_KEPT
 
 if TYPE_CHECKING:
+    from refjs.engine.observer import Observer
     from refjs.engine.request_info import RequestInfo
 
 _Post: TypeAlias = "tuple[Account, Message]"
@@ -157,6 +158,8 @@ class Router:
         """The trace of the current message if the message is being traced (PRO-TRC-001)."""
         self.speaker: Connection | None = None
         """The client whose operations are being processed, which internal services use to identify the requester."""
+        self.observer: Observer | None = None
+        """The receiver of reports about what the server does. Only a test server has an observer."""
 
     # -- internal publishing --------------------------------------------------------------------------------------
 
@@ -324,6 +327,8 @@ class Router:
             self.trace.egress(connection.id, options.name, connection.account.name, subscription)
             if self.trace.only:
                 return True
+        if self.observer is not None:
+            self.observer.delivered(connection, message)
         if not connection.out:
             self.dirty.append(connection)
         body, header_size, reply = message.body, message.header_size, message.reply

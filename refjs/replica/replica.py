@@ -105,6 +105,8 @@ class Replica:
 
         The leader drains the ``terminated`` list to publish advisories.
         """
+        self.removals: list[StoredMessage] | None = None
+        """The list that collects removed messages for an observer (``engine.observer``), or None."""
         self.erased: list[StoredMessage] = []
         """The securely deleted messages that must still be overwritten on disk."""
         self.is_emptied = False
@@ -241,7 +243,10 @@ class Replica:
                 consumer.purged(store.first_seq)
 
     def _notify_removed(self, *, purged: bool = False) -> None:
-        for message in self.stream.take_removed():
+        removed = self.stream.take_removed()
+        if self.removals is not None:
+            self.removals += removed
+        for message in removed:
             if self.late_counts.tallies:
                 self.late_counts.removed(message)
             for consumer in self._concerned(message.subject):

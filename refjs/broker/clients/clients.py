@@ -71,6 +71,8 @@ class Clients:
             connection.label = connection.label.replace(" - cid:", " - wid:")
         connection.tls = event.tls
         connection.cookies = event.cookies
+        if self._router.observer is not None:
+            connection.on_error = self._router.observer.error
         self._router.dirty.append(connection)
         if len(self._router.connections) >= self._engine.options.max_connections:
             connection.out.append(encode.info(self._info(connection)))
@@ -127,6 +129,8 @@ class Clients:
         if connection is None:
             return
         self.closed.add(connection, reason, self._engine.now)
+        if self._router.observer is not None:
+            self._router.observer.closed(connection, reason)
         self._engine.timers.drop(self._timers.pop(conn))
         self.logins.forget(connection)
         subscriptions, connection.subs = list(connection.subs.values()), {}
@@ -180,10 +184,12 @@ class Clients:
             self.reviews.go_on_with(conn)
         if connection.barred and self.logins.holds(connection, operations):
             return
-        received = connection.in_msgs
+        received, observer = connection.in_msgs, self._router.observer
         for index, operation in enumerate(operations):
             if connection.closing:
                 return
+            if observer is not None:
+                observer.operation(connection, operation)
             if isinstance(operation, Message):
                 self._publish(connection, operation)
                 continue
@@ -282,8 +288,14 @@ class Clients:
         received = self._router.publish(connection.account, message)
         if self._router.trace is not None:
             self._end_trace(connection)
-        if not received and reply and options.no_responders:
-            self._send_no_responders(connection, subject, reply)
+        if not received:
+            self._report_unheard(connection, message)
+
+    def _report_unheard(self, connection: Connection, message: Message) -> None:
+        if self._router.observer is not None:
+            self._router.observer.unheard(connection, message)
+        if message.reply and connection.options.no_responders:
+            self._send_no_responders(connection, message.subject, message.reply)
 
     def _demand_literal(self, connection: Connection, subject: Subject) -> None:
         """Send an error to a client in pedantic mode if its publish subject is not a valid literal."""

@@ -562,6 +562,8 @@ class ConsumerHost(Worker):
     def _on_timeout(self, now: Nanos) -> None:
         self._changes.anything = True
         if self._is_abandoned(now):
+            if self.engine.router.observer is not None:
+                self.engine.router.observer.inactive(self.account.name, self.group.name, self.consumer)
             self.delete()
         else:
             self.service.wake_up()

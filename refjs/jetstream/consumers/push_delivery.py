@@ -160,6 +160,10 @@ class PushDelivery(DeliveryService):
             block = headers.build(b"100 FlowControl Request", [])
             self._engine.router.post(self._account, self.target, self._flow_control.ask(), len(block), block)
 
+    def is_stalled(self) -> bool:
+        """Return whether delivery has stopped because the client has not answered a flow control request."""
+        return self._flow_control is not None and self._flow_control.credit() <= 0
+
     def give_back(self, decision: Decision, position: int) -> None:
         """Do nothing, because a push consumer has no pull request whose batch count must be restored."""
 

@@ -1,0 +1,205 @@
+"""Questions about a test server, and their answers."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import dataclass, replace
+from typing import Final, final
+
+from refjs.account.config import GLOBAL
+from refjs.explain import about_streams
+from refjs.explain.about_consumers import ConsumerState
+from refjs.explain.about_subjects import about_subject
+from refjs.explain.phrases import client_of, code, counted, listed, text
+from refjs.explain.record import Decision
+from refjs.explain.recorder import Recorder
+from refjs.types.time_text import format_time
+
+HISTORY_MAX: Final = 50
+"""The number of past decisions in an explanation."""
+
+
+class QuestionError(ValueError):
+    """The question is incomplete, or it names something unknown. ``str(error)`` says what to do."""
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class Question:
+    """The thing to explain: a message (``seq`` or ``msg_id``), a consumer, a stream, a subject or a connection.
+
+    ``stream`` and ``account`` can be omitted if only one fits. ``connection`` is a client's name or connection ID.
+    """
+
+    stream: str = ""
+    seq: int = 0
+    msg_id: str = ""
+    consumer: str = ""
+    subject: str = ""
+    connection: str = ""
+    account: str = ""
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class Explanation:
+    """The answer to a question. ``reasons`` has the most relevant decision first, and ``history`` the oldest first."""
+
+    reasons: list[Decision]
+    history: list[Decision]
+    is_complete: bool
+    """Whether the record still holds every decision since the server started."""
+
+    def to_json(self) -> dict[str, object]:
+        """Return the explanation as a JSON object."""
+        return {
+            "reasons": [each.to_json() for each in self.reasons],
+            "history": [each.to_json() for each in self.history],
+            "complete": self.is_complete,
+        }
+
+    def __str__(self) -> str:
+        return "\n".join(map(describe, self.reasons))
+
+
+def describe(decision: Decision) -> str:
+    """Return a decision as lines of text, with its time, its rule and what would change it."""
+    facts = [format_time(decision.at), f"rule {decision.rule}" if decision.rule else ""]
+    facts.append(f"{decision.count:,} times" if decision.count > 1 else "")
+    lines = [decision.text, f"  ({', '.join(filter(None, facts))})"]
+    return "\n".join([*lines, f"  To change it: {decision.change}"] if decision.change else lines)
+
+
+def explain(recorder: Recorder, question: Question) -> Explanation:
+    """Answer ``question``, or raise ``QuestionError``. The servers do not change."""
+    others = question.stream or question.seq or question.msg_id or question.consumer
+    if sum(map(bool, (others, question.subject, question.connection))) != 1 or (question.seq and question.msg_id):
+        raise QuestionError(
+            "Name one thing to explain: a message, a message ID, a consumer, a stream, a subject or a connection."
+        )
+    if question.seq < 0:
+        raise QuestionError("A message's sequence must be 1 or higher.")
+    if question.connection:
+        reasons, history = _connection(recorder, question.connection)
+    elif question.subject:
+        subject = text(question.subject)
+        account = question.account or _publisher_account(recorder, subject)
+        history = recorder.record.select(lambda each: each.subject == subject and each.account == account)
+        reasons = about_subject(recorder, account, question.subject.encode(errors="replace"), history)
+    elif question.msg_id:
+        reasons, history = _msg_id(recorder, question)
+    else:
+        reasons, history = _in_stream(recorder, question, *_locate(recorder, question))
+    now = recorder.servers.now()
+    distinct = {each.text: each if each.at else replace(each, at=now) for each in reasons}
+    return Explanation(list(distinct.values()), history[-HISTORY_MAX:], not recorder.record.has_forgotten())
+
+
+def _publisher_account(recorder: Recorder, subject: str) -> str:
+    """Return the account of the most recent publish on ``subject``, or the default account."""
+    return next((account for account, each in reversed(recorder.record.publications) if each == subject), GLOBAL)
+
+
+def _known(what: str, names: Iterable[str]) -> str:
+    shown = listed(map(code, sorted(names)))
+    return f"use one of these {what}: {shown}" if shown else f"the server has no {what}"
+
+
+def _locate(recorder: Recorder, question: Question) -> tuple[str, str]:
+    """Return the account and the stream that a question is about, even if the stream or consumer is gone."""
+    servers = recorder.servers
+    places: dict[tuple[str, str], set[str]] = {}
+    for account in servers.accounts():
+        for view in servers.streams(account):
+            places[account, view.config.name] = set() if view.host is None else set(view.host.replica.consumers)
+    existing = set(places)
+    for each in recorder.record.select(lambda each: bool(each.stream)):
+        places.setdefault((each.account, each.stream), set()).add(each.consumer)
+    fitting = [place for place in places if question.account in ("", place[0]) and question.stream in ("", place[1])]
+    if not fitting:
+        what = f"No stream is named {code(question.stream)}" if question.stream else "No stream fits the question"
+        raise QuestionError(f"{what}; {_known('streams', (name for _, name in existing))}.")
+    if question.consumer:
+        consumers = {name for place in fitting for name in places[place] if name}
+        if not (fitting := [place for place in fitting if question.consumer in places[place]]):
+            raise QuestionError(f"No consumer is named {code(question.consumer)}; {_known('consumers', consumers)}.")
+    fitting = [place for place in fitting if place in existing] or fitting
+    if len(fitting) > 1:
+        choices = listed(f"{code(name)} in {code(account)}" for account, name in fitting)
+        raise QuestionError(f"Several streams fit the question; name the stream and its account ({choices}).")
+    return fitting[0]
+
+
+def _in_stream(
+    recorder: Recorder, question: Question, account: str, stream: str
+) -> tuple[list[Decision], list[Decision]]:
+    history = about_streams.history_of(recorder, account, stream)
+    if question.seq:
+        history = [each for each in history if each.concerns(question.seq) and each.cause != "started_later"]
+    if question.consumer:
+        wanted = (question.consumer, "") if question.seq else (question.consumer,)
+        history = [each for each in history if each.consumer in wanted]
+    view = recorder.servers.stream(account, stream)
+    if view is None:
+        gone = Decision("stream_missing", f"Stream {code(stream)} does not exist.", "STR-INF-001", "Create the stream.")
+        return about_streams.missing_stream(recorder, account, stream) or [gone], history
+    if question.consumer and view.host is not None:
+        consumer = view.host.replica.consumers.get(question.consumer)
+        if consumer is None:
+            return _missing_consumer(recorder, account, stream, question.consumer), history
+        if not question.seq:
+            return [*recorder.servers.outage(view), *ConsumerState(recorder, view.host, consumer).explain()], history
+    if question.seq:
+        return about_streams.about_message(recorder, account, view, question.seq, question.consumer), history
+    return about_streams.about_stream(recorder, account, view), history
+
+
+def _missing_consumer(recorder: Recorder, account: str, stream: str, name: str) -> list[Decision]:
+    past = recorder.record.select(lambda each: (each.consumer, each.stream, each.account) == (name, stream, account))
+    causes = ("deleted_for_inactivity", "consumer_deleted", "request_failed")
+    ends = [each for each in past if each.cause in causes]
+    if ends:
+        return ends[-1:]
+    if any(each.cause in ("consumer_created", "started_later") for each in past):
+        said = f"Consumer {code(name)} was lost together with an earlier stream named {code(stream)}, or in a restart."
+        return [Decision("consumer_lost", said, "CON-CFG-024", "Create the consumer again, without `mem_storage`.")]
+    said = f"Stream {code(stream)} has no consumer {code(name)}, and the record holds no request that created it."
+    return [Decision("never_created", said, "PRO-DLV-008", "Create the consumer before using it.")]
+
+
+def _msg_id(recorder: Recorder, question: Question) -> tuple[list[Decision], list[Decision]]:
+    msg_id = text(question.msg_id)
+    past = recorder.record.select(
+        lambda each: (
+            each.msg_id == msg_id and question.stream in ("", each.stream) and question.account in ("", each.account)
+        )
+    )
+    if past:
+        return about_streams.about_msg_id(recorder, past[-1].account, past, question.consumer), past
+    said = f"The record holds no publish with the ID `{msg_id}` that reached a stream."
+    unseen = Decision("not_published", said, "STR-DUP-001", "Explain the subject to see where the publish went.")
+    return [*[each for each in recorder.warnings() if each.cause == "header_case"][-1:], unseen], []
+
+
+def _connection(recorder: Recorder, name: str) -> tuple[list[Decision], list[Decision]]:
+    def fits(client: str, number: int) -> bool:
+        return text(name) in (client, str(number), f"cid:{number}")
+
+    connections = recorder.servers.connections()
+    open_now = [each for each in connections.values() if fits(client_of(each), each.id)]
+    past = recorder.record.select(lambda each: each.connection is not None and fits(each.client, each.connection[1]))
+    if not open_now and not past:
+        raise QuestionError(
+            f"No client is named {code(name)}; {_known('clients', map(client_of, connections.values()))}."
+        )
+    routine = ("delivered", "redelivered", "not_found")
+    latest = {each.cause: each for each in past if each.cause not in routine}
+    reasons = sorted(latest.values(), key=lambda each: (not each.change, -each.serial))
+    for each in open_now:
+        subjects = listed(code(subscription.subject) for subscription in each.subs.values()) or "nothing"
+        said = (
+            f"`{client_of(each)}` is connected to account {code(each.account.name)} and subscribes to {subjects}. "
+            f"It has sent {counted(each.in_msgs, 'message')} and received {each.out_msgs:,}."
+        )
+        reasons.append(Decision("connected", said, "PRO-CON-001"))
+    return reasons or past[-1:], past

@@ -1,0 +1,260 @@
+"""Records what the clients of one server send and receive, and the mistakes that they make."""
+
+from __future__ import annotations
+
+import json
+from collections import OrderedDict
+from difflib import get_close_matches
+from itertools import islice
+from typing import Final, NamedTuple, final
+
+from refjs.engine.connection import Connection
+from refjs.engine.engine import Engine
+from refjs.explain import ack_mistakes, advice
+from refjs.explain.consumer_log import note_delivery
+from refjs.explain.phrases import client_of, code, text
+from refjs.explain.record import SUBJECTS_MAX, Decision, Publication, Record, remember
+from refjs.explain.servers import Servers
+from refjs.explain.stream_log import rejection
+from refjs.subject.grammar import has_wildcards
+from refjs.types.message import Message
+from refjs.wire import headers
+from refjs.wire.operations import Connect, Operation, Subscribe
+
+_CONTROL: Final = b"$REFJS."
+_API: Final = b"$JS.API."
+_PULL: Final = b"$JS.API.CONSUMER.MSG.NEXT."
+_REQUESTS_MAX: Final = 4096
+_RECEIVERS_MAX: Final = 16
+_PROBES: Final = (10014, 10037, 10059)
+"""The "not found" errors, which clients provoke on purpose to see whether a consumer, message or stream exists."""
+_CONNECT_OPTIONS: Final = (
+    *("verbose", "pedantic", "tls_required", "auth_token", "user", "pass", "name", "lang", "version", "protocol"),
+    *(
+        "echo",
+        "headers",
+        "no_responders",
+        "sig",
+        "jwt",
+        "nkey",
+        "proxy_sig",
+        "account",
+        "new_account",
+        "remote_account",
+    ),
+)
+_HEADERS: Final = {
+    name.lower(): name
+    for name in (
+        *(b"Nats-Msg-Id", b"Nats-TTL", b"Nats-Rollup", b"Nats-Expected-Stream", b"Nats-Expected-Last-Sequence"),
+        *(b"Nats-Expected-Last-Subject-Sequence", b"Nats-Expected-Last-Msg-Id", b"Nats-Batch-Id", b"Nats-Schedule"),
+    )
+}
+
+
+class _Request(NamedTuple):
+    """A request that awaits its response."""
+
+    subject: bytes
+    msg_id: str
+
+
+@final
+class ClientLog:
+    """Turns the traffic of one server's clients into decisions and warnings."""
+
+    def __init__(self, record: Record, servers: Servers, engine: Engine, start: int) -> None:
+        self._record = record
+        self._servers = servers
+        self._engine = engine
+        self._start = start
+        self._requests: OrderedDict[tuple[int, bytes], _Request] = OrderedDict()
+        """The recent requests, by connection ID and reply subject."""
+        self._operation: Operation | None = None
+        self._speaker: Connection | None = None
+        self._publication: Publication | None = None
+
+    def _about(self, connection: Connection, decision: Decision) -> Decision:
+        decision.at, decision.account = self._engine.now, connection.account.name
+        decision.client = decision.client or client_of(connection)
+        decision.connection = self._start, connection.id
+        return decision
+
+    def _warn(self, connection: Connection, mistake: Decision) -> None:
+        self._record.warn(self._about(connection, mistake))
+
+    # -- from clients -------------------------------------------------------------------------------------------
+
+    def operation(self, connection: Connection, operation: Operation) -> None:
+        """Record an operation that the server is about to handle."""
+        self._speaker, self._operation, self._publication = connection, operation, None
+        if isinstance(operation, Message):
+            if not operation.subject.startswith(_CONTROL):
+                self._publish(connection, operation)
+        elif isinstance(operation, Connect):
+            self._connect(connection, operation)
+        elif isinstance(operation, Subscribe) and (known := connection.subs.get(operation.sid)) is not None:
+            said = (
+                f"The subscription to {code(operation.subject)} was ignored, because its ID {code(operation.sid)} "
+                f"is already in use for {code(known.subject)}."
+            )
+            change = "Give each subscription its own ID."
+            self._warn(connection, Decision("reused_sid", said, "PRO-OPS-014", change, subject=text(operation.subject)))
+
+    def _connect(self, connection: Connection, operation: Connect) -> None:
+        options = _json_object(operation.options)
+        name = options.get("name")
+        for key in islice((key for key in options if key.lower() not in _CONNECT_OPTIONS), _RECEIVERS_MAX):
+            similar = get_close_matches(text(key).lower(), _CONNECT_OPTIONS, n=1)
+            change = f"The option is probably `{similar[0]}`." if similar else "Remove the option."
+            said = f"The unknown CONNECT option {code(key)} was ignored."
+            client = text(name) if isinstance(name, str) else ""
+            self._warn(connection, Decision("unknown_connect_option", said, "PRO-CON-001", change, client=client))
+
+    def _publish(self, connection: Connection, message: Message) -> None:
+        subject, account = message.subject, connection.account
+        if subject.startswith(b"$JS.ACK."):
+            for mistake in ack_mistakes.check(self._record, self._servers, account.name, message, self._engine.now):
+                self._warn(connection, mistake)
+            return
+        block = message.headers()
+        if message.reply:
+            request = _Request(subject, text(headers.get(block, b"Nats-Msg-Id") or b"") if block else "")
+            remember(self._requests, (connection.id, message.reply), request, _REQUESTS_MAX)
+        hid_echo = not connection.options.echo and any(each.client is connection for each in account.receivers(subject))
+        self._publication = Publication(
+            self._engine.now, self._record.serial, client_of(connection), bool(message.reply), hid_echo
+        )
+        remember(self._record.publications, (account.name, text(subject)), self._publication, SUBJECTS_MAX)
+        for mistake in _publish_mistakes(message):
+            self._warn_about(connection, subject, mistake)
+
+    def _warn_about(self, connection: Connection, subject: bytes, mistake: Decision) -> None:
+        mistake.subject = text(subject)
+        mistake.stream, mistake.consumer = _names_in(subject)
+        self._warn(connection, mistake)
+
+    def unheard(self, connection: Connection, message: Message) -> None:
+        """Record that the message which a client has just published reached nobody."""
+        if self._publication is not None:
+            self._publication.had_receiver = False
+        subject = message.subject
+        if subject.startswith(_PULL):
+            said = "A pull request had no responder: the consumer does not exist, or its stream has no leader."
+            change = "Explain the consumer to see why."
+            self._warn_about(connection, subject, Decision("pull_without_consumer", said, "PRO-DLV-008", change))
+        elif subject.startswith(_API):
+            said = f"The request {code(subject)} had no responder."
+            change = "Check the subject, and check that JetStream is enabled. Direct gets need `allow_direct`."
+            self._warn_about(connection, subject, Decision("api_without_responder", said, "PRO-DLV-008", change))
+
+    # -- to clients ---------------------------------------------------------------------------------------------
+
+    def delivered(self, connection: Connection, message: Message) -> None:
+        """Record that a client receives a message."""
+        publication = self._publication
+        if publication is not None and message.origin is self._speaker and len(publication.receivers) < _RECEIVERS_MAX:
+            publication.receivers.append(client_of(connection))
+        if message.header_size and not connection.options.headers:
+            said = "A message was delivered without its headers, because the client did not enable headers."
+            self._warn(connection, Decision("headers_stripped", said, "PRO-DLV-006", "Set `headers` in CONNECT."))
+        ack = ack_mistakes.parse(message.reply) if message.reply.startswith(b"$JS.ACK.") else None
+        if ack is not None:
+            key = (connection.account.name, ack.stream, ack.consumer, ack.seq)
+            decision = note_delivery(self._record, key, ack.delivery, self._engine.now).decision
+            decision.client, decision.connection = client_of(connection), (self._start, connection.id)
+            decision.subject = text(message.subject)
+            decision.text += f" It went to `{decision.client}`."
+        elif message.origin is None and (request := self._requests.get((connection.id, message.target))) is not None:
+            self._response(connection, request, message)
+
+    def _response(self, connection: Connection, request: _Request, message: Message) -> None:
+        stream, consumer = _names_in(request.subject)
+        if request.subject.startswith(_PULL):
+            status = text(headers.status_line(message.headers()).removeprefix(b"NATS/1.0").strip())
+            if (found := advice.for_pull_status(status)) is not None:
+                said = f"A pull request to consumer {code(consumer)} was rejected: {status}."
+                self._warn(connection, Decision("pull_rejected", said, *found, stream=stream, consumer=consumer))
+            return
+        payload = message.payload()
+        if b'"error":{' not in payload[:200]:
+            if request.subject.startswith(b"$JS.API.STREAM.DELETE."):
+                said = (
+                    f"Stream {code(stream)} and its consumers were deleted at the request of `{client_of(connection)}`."
+                )
+                self._record.add(
+                    self._about(connection, Decision("stream_deleted", said, "STR-DEL-001", stream=stream))
+                )
+            return
+        response = _json_object(payload)
+        error = response.get("error")
+        if not isinstance(error, dict) or not isinstance(err_code := error.get("err_code"), int):
+            return
+        subject, description = text(request.subject), str(error.get("description"))
+        if request.subject.startswith(_API):
+            said = f"The request `{subject}` failed: {text(description)} ({err_code})."
+            failure = Decision("request_failed", said, *advice.for_api_error(err_code), subject=subject)
+            failure.stream, failure.consumer = stream, consumer
+            if err_code in _PROBES:
+                failure.cause = "not_found"
+                self._record.add(self._about(connection, failure), is_routine=True)
+            else:
+                self._warn(connection, failure)
+        elif isinstance(name := response.get("stream"), str):
+            self._rejected(connection, rejection(name, subject, err_code, description), request.msg_id)
+
+    def _rejected(self, connection: Connection, decision: Decision, msg_id: str) -> None:
+        """Record a rejected publish, unless the stream has already recorded it. Storage limits bypass the log."""
+        recent = islice(reversed(self._record.rare), _REQUESTS_MAX)
+        known = next((each for each in recent if each.text == decision.text and not each.client), None)
+        decision.msg_id = msg_id
+        self._about(connection, known or self._record.add(decision))
+
+    def error(self, connection: Connection, error: str) -> None:
+        """Record an ``-ERR``."""
+        mistake = Decision(
+            "protocol_error", f"The server sent the error '{text(error)}'.", *advice.for_protocol_error(error)
+        )
+        if connection is self._speaker and isinstance(self._operation, Message | Subscribe):
+            mistake.subject = text(self._operation.subject)
+        self._warn(connection, mistake)
+
+    def closed(self, connection: Connection, reason: str) -> None:
+        """Record that a connection has closed."""
+        rule, change = advice.for_protocol_error(reason)
+        said = f"The connection of `{client_of(connection)}` closed: {text(reason) or 'Client Closed'}."
+        decision = Decision("closed", said, rule if change else "EVT-MON-010", change)
+        self._record.add(self._about(connection, decision))
+
+
+def _publish_mistakes(message: Message) -> list[Decision]:
+    subject, found = message.subject, []
+    if subject.startswith(_API):
+        if not message.reply:
+            said = f"The request {code(subject)} had no reply subject, so the client gets no response."
+            found.append(Decision("no_reply_subject", said, "CON-PUL-001", "Send it as a request."))
+    elif has_wildcards(subject) and not subject.startswith(b"$"):
+        said = f"A message was published on {code(subject)}. A wildcard in a published subject is an ordinary token."
+        found.append(Decision("wildcard_publish", said, "PRO-DLV-001", "Publish on a subject without wildcards."))
+    for name, _ in headers.parse(message.headers()) if message.header_size else ():
+        if (proper := _HEADERS.get(name.lower(), name)) != name:
+            said = f"The header {code(name)} had no effect, because header names are case-sensitive."
+            found.append(Decision("header_case", said, "STR-PUB-005", f"Write it as {code(proper)}."))
+    return found
+
+
+def _names_in(subject: bytes) -> tuple[str, str]:
+    """Return the stream and the consumer that a JetStream API subject names. A missing name is an empty string."""
+    if not subject.startswith(_API):
+        return "", ""
+    kind, *rest = [*subject[len(_API) :].decode(errors="replace").split("."), "", "", "", ""]
+    names = rest[2:] if rest[0] in ("MSG", "DURABLE", "LEADER", "PEER") else rest[1:]
+    return names[0], names[1] if kind == "CONSUMER" else ""
+
+
+def _json_object(data: bytes) -> dict[str, object]:
+    try:
+        value = json.loads(data)
+    except (ValueError, RecursionError):
+        return {}
+    return value if isinstance(value, dict) else {}

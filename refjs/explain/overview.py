@@ -1,0 +1,104 @@
+"""Summaries of a whole test server: its streams for the web page, and its likely problems for a failed test."""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import TYPE_CHECKING, Final
+
+from refjs.explain.answer import Question, explain
+from refjs.explain.phrases import client_of, text
+from refjs.explain.record import Decision
+from refjs.explain.recorder import Recorder
+from refjs.types.time_text import format_time
+
+if TYPE_CHECKING:
+    from refjs.explain.servers import StreamView
+    from refjs.types.message import StoredMessage
+
+LISTED_MAX: Final = 200
+"""The number of streams, of consumers per stream and of connections that an overview lists."""
+MESSAGES_MAX: Final = 25
+_UNREMARKABLE: Final = frozenset({"retained", "caught_up", "delivering", "shared", "removed_by_consumed"})
+_PROBLEMS_MAX: Final = 12
+
+
+def overview(recorder: Recorder, stream: str = "", account: str = "", before: int = 0) -> dict[str, object]:
+    """Return the streams, consumers and connections as JSON.
+
+    For the stream named ``stream``, include its last ``MESSAGES_MAX`` sequences below ``before``, or its newest
+    sequences if ``before`` is 0.
+    """
+    servers = recorder.servers
+    views = [view for name in servers.accounts() for view in servers.streams(name)]
+    chosen = [each for each in views if each.config.name == stream and account in ("", each.assignment.account)]
+    connections = islice(servers.connections().values(), LISTED_MAX)
+    return {
+        "streams": [_stream(each) for each in views[:LISTED_MAX]],
+        "stream_count": len(views),
+        "messages": _messages(chosen[0], before) if chosen else [],
+        "connections": [
+            {"name": client_of(each), "account": each.account.name, "subscriptions": len(each.subs)}
+            for each in connections
+        ],
+    }
+
+
+def _stream(view: StreamView) -> dict[str, object]:
+    config = view.config
+    found: dict[str, object] = {"name": config.name, "account": view.assignment.account, "subjects": config.subjects}
+    found |= {"retention": config.retention.value, "replicas": len(view.assignment.peers)}
+    if view.host is not None:
+        store = view.host.replica.stream.store
+        found |= {
+            "messages": len(store),
+            "bytes": store.bytes,
+            "first_seq": store.first_seq,
+            "last_seq": store.last_seq,
+        }
+        found["consumers"] = [
+            {
+                "name": each.name,
+                "kind": "push" if each.config.deliver_subject else "pull",
+                "num_pending": each.num_pending,
+                "num_ack_pending": len(each.pending),
+                "num_redelivered": len(each.deliveries),
+            }
+            for each in islice(view.host.replica.consumers.values(), LISTED_MAX)
+        ]
+    return found
+
+
+def _messages(view: StreamView, before: int) -> list[dict[str, object]]:
+    if view.host is None:
+        return []
+    store = view.host.replica.stream.store
+    newest = min(before - 1, store.last_seq) if before > 0 else store.last_seq
+    return [_message(seq, store.get(seq)) for seq in range(newest, max(newest - MESSAGES_MAX, 0), -1)]
+
+
+def _message(seq: int, message: StoredMessage | None) -> dict[str, object]:
+    if message is None or message.find_loss() is not None:
+        return {"seq": seq, "removed": True}
+    payload = text(message.body[message.header_size :])
+    return {"seq": seq, "subject": text(message.subject), "time": format_time(message.ts), "payload": payload}
+
+
+def suspicious(recorder: Recorder) -> list[Decision]:
+    """Return the warnings and conditions that most likely explain why a test failed, most relevant first."""
+    servers, record = recorder.servers, recorder.record
+    found = recorder.warnings()[-_PROBLEMS_MAX // 2 :]
+    found += record.select(lambda each: each.cause == "deleted_for_inactivity")[-2:]
+    questions = [Question(subject=subject, account=account) for account, subject in _unheard(recorder)]
+    for view in [view for name in servers.accounts() for view in servers.streams(name)][:_PROBLEMS_MAX]:
+        name, account = view.config.name, view.assignment.account
+        consumers = [] if view.host is None else list(view.host.replica.consumers)[:_PROBLEMS_MAX]
+        questions += [Question(stream=name, consumer=each, account=account) for each in ("", *consumers)]
+    for question in questions[: 4 * _PROBLEMS_MAX]:
+        found += [each for each in explain(recorder, question).reasons if each.cause not in _UNREMARKABLE][:2]
+    return list({each.text: each for each in found}.values())[:_PROBLEMS_MAX]
+
+
+def _unheard(recorder: Recorder) -> list[tuple[str, str]]:
+    """Return the last few subjects on which a publish reached nobody."""
+    lost = [key for key, each in recorder.record.publications.items() if not each.had_receiver]
+    return [key for key in lost if not key[1].startswith(("_INBOX.", "$"))][-2:]

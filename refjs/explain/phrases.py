@@ -1,0 +1,61 @@
+"""Formatting of the names, durations and counts that appear in explanations."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from typing import Final
+
+from refjs.engine.connection import Connection
+from refjs.types.units import MICROSECOND, MILLISECOND, SECOND, Nanos
+
+TEXT_MAX: Final = 256
+"""The number of characters of a client's text that the record keeps."""
+_LISTED_MAX: Final = 5
+_UNITS: Final = (
+    (86_400 * SECOND, "d"),
+    (3_600 * SECOND, "h"),
+    (60 * SECOND, "min"),
+    (SECOND, "s"),
+    (MILLISECOND, "ms"),
+    (MICROSECOND, "µs"),
+)
+
+
+def text(value: bytes | str) -> str:
+    """Return a client's text, shortened to ``TEXT_MAX`` characters and with unprintable characters escaped."""
+    shown = value[: 4 * TEXT_MAX].decode(errors="backslashreplace") if isinstance(value, bytes) else value
+    if len(shown) > TEXT_MAX:
+        shown = shown[:TEXT_MAX] + "…"
+    return (
+        shown if shown.isprintable() else "".join(each if each.isprintable() else ascii(each)[1:-1] for each in shown)
+    )
+
+
+def code(value: bytes | str) -> str:
+    """Return a name or a subject between backticks."""
+    return f"`{text(value)}`"
+
+
+def span(duration: Nanos) -> str:
+    """Return a duration in its largest unit, such as ``12 s`` or ``1.5 min``."""
+    for size, unit in _UNITS:
+        if duration >= size:
+            return f"{round(duration / size, 1):g} {unit}"
+    return f"{duration} ns" if duration > 0 else "0 s"
+
+
+def counted(count: int, noun: str) -> str:
+    """Return a count with its noun, such as ``1 message`` or ``2 messages``."""
+    return f"{count:,} {noun}{'' if count == 1 else 's'}"
+
+
+def listed(items: Iterable[object]) -> str:
+    """Return the first few distinct items, separated by commas."""
+    distinct = [str(each) for each in dict.fromkeys(items)]
+    rest = len(distinct) - _LISTED_MAX
+    return ", ".join(distinct[:_LISTED_MAX]) + (f" and {rest:,} more" if rest > 0 else "")
+
+
+def client_of(connection: Connection) -> str:
+    """Return the name that a client gave in CONNECT, or its connection ID if it gave no name."""
+    return text(connection.options.name) or f"cid:{connection.id}"

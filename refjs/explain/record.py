@@ -1,0 +1,162 @@
+"""The bounded record of a test server's decisions.
+
+Each kind of data has its own limit, so that heavy traffic cannot push out a rare event such as the deletion of a
+consumer. The record holds no payloads and no credentials.
+"""
+
+from __future__ import annotations
+
+from collections import OrderedDict, deque
+from collections.abc import Callable
+from dataclasses import dataclass, field
+from heapq import merge
+from typing import Final, TypeAlias, TypeVar, final
+
+from refjs.types.time_text import format_time
+from refjs.types.units import Nanos, Seq
+
+ROUTINE_MAX: Final = 50_000
+"""The number of routine decisions to keep: stored messages, deliveries, acks and removals by a limit."""
+RARE_MAX: Final = 10_000
+"""The number of all other decisions to keep."""
+WARNINGS_MAX: Final = 1_000
+SUBJECTS_MAX: Final = 10_000
+"""The number of subjects for which the most recent publish is kept."""
+
+ClientKey: TypeAlias = tuple[int, int]
+"""The identity of a connection: the number of its server's start, and its connection ID."""
+_Key = TypeVar("_Key")
+_Value = TypeVar("_Value")
+
+
+@final
+@dataclass(slots=True)
+class Decision:
+    """A decision of the server, or a current condition that blocks something.
+
+    ``cause`` is a stable identifier for programs. ``text`` describes the decision, ``rule`` is its ID in the rule
+    catalogue, and ``change`` says what would lead to another decision. The remaining fields say what it concerns.
+    """
+
+    cause: str
+    text: str
+    rule: str = ""
+    change: str = ""
+    at: Nanos = 0
+    account: str = ""
+    stream: str = ""
+    consumer: str = ""
+    seqs: tuple[range, ...] = ()
+    subject: str = ""
+    msg_id: str = ""
+    client: str = ""
+    connection: ClientKey | None = None
+    count: int = 1
+    """The number of times that a client made the same mistake. ``at`` is the time of the most recent occurrence."""
+    serial: int = 0
+
+    def concerns(self, seq: Seq) -> bool:
+        """Return whether the decision is about the message at ``seq``."""
+        return any(seq in each for each in self.seqs)
+
+    def to_json(self) -> dict[str, object]:
+        """Return the decision as a JSON object, without its empty fields."""
+        fields: dict[str, object] = {
+            "cause": self.cause,
+            "decision": self.text,
+            "time": format_time(self.at),
+            "rule": self.rule,
+            "change": self.change,
+            "stream": self.stream,
+            "consumer": self.consumer,
+            "subject": self.subject,
+            "client": self.client,
+            "count": self.count if self.count > 1 else 0,
+        }
+        return {name: value for name, value in fields.items() if value}
+
+
+def only(seq: Seq) -> tuple[range, ...]:
+    """Return the ``seqs`` of a decision about one message."""
+    return (range(seq, seq + 1),)
+
+
+@final
+@dataclass(slots=True)
+class Delivery:
+    """The most recent delivery of one message by one consumer."""
+
+    count: int
+    at: Nanos
+    decision: Decision
+    previous_at: Nanos = 0
+    ack_wait: Nanos = 0
+    deadline: Nanos = 0
+    """The time at which the message is due for redelivery, or 0 if the deadline is unknown."""
+    nak_delay: Nanos | None = None
+    """The delay that a client requested with a nak of this delivery, or None if no client sent a nak."""
+    follows_nak: bool = False
+    is_acked: bool = False
+
+
+@final
+@dataclass(slots=True)
+class Publication:
+    """The most recent publish on one subject, and the clients that received it."""
+
+    at: Nanos
+    serial: int
+    client: str
+    is_request: bool
+    hid_echo: bool
+    """Whether the publisher subscribed to the subject itself but had turned ``echo`` off."""
+    had_receiver: bool = True
+    """Whether any client, stream, service or other server received the message."""
+    receivers: list[str] = field(default_factory=list)
+
+
+def remember(table: OrderedDict[_Key, _Value], key: _Key, value: _Value, limit: int) -> None:
+    """Store ``value`` as the newest entry of ``table``, and drop the oldest entry if the table exceeds ``limit``."""
+    table[key] = value
+    table.move_to_end(key)
+    if len(table) > limit:
+        table.popitem(last=False)
+
+
+@final
+class Record:
+    """The recent decisions of one server or one cluster."""
+
+    def __init__(self) -> None:
+        self.routine: deque[Decision] = deque(maxlen=ROUTINE_MAX)
+        self.rare: deque[Decision] = deque(maxlen=RARE_MAX)
+        self.warnings: OrderedDict[tuple[str, ...], Decision] = OrderedDict()
+        self.deliveries: OrderedDict[tuple[str, str, str, Seq], Delivery] = OrderedDict()
+        """The most recent deliveries, by account, stream, consumer and sequence."""
+        self.publications: OrderedDict[tuple[str, str], Publication] = OrderedDict()
+        self.serial = 0
+
+    def add(self, decision: Decision, *, is_routine: bool = False) -> Decision:
+        """Append a decision to the record and return it."""
+        self.serial += 1
+        decision.serial = self.serial
+        (self.routine if is_routine else self.rare).append(decision)
+        return decision
+
+    def warn(self, mistake: Decision) -> None:
+        """Record a client's mistake. Repetitions by the same client on the same consumer or subject are counted."""
+        place = mistake.consumer or mistake.subject or mistake.text
+        key = (mistake.cause, mistake.client, mistake.account, mistake.stream, place)
+        known = self.warnings.get(key)
+        self.add(mistake, is_routine=known is not None)
+        if known is not None:
+            mistake.count = known.count + 1
+        remember(self.warnings, key, mistake, WARNINGS_MAX)
+
+    def select(self, wanted: Callable[[Decision], bool]) -> list[Decision]:
+        """Return the decisions for which ``wanted`` is true, oldest first."""
+        return list(merge(filter(wanted, self.routine), filter(wanted, self.rare), key=lambda each: each.serial))
+
+    def has_forgotten(self) -> bool:
+        """Return whether the record has dropped any decision."""
+        return self.serial > len(self.routine) + len(self.rare)

@@ -1,0 +1,79 @@
+"""The recorder, which attaches an observer to each server and holds the record that the observers write."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import final
+
+from refjs.broker.broker import Broker
+from refjs.consumer.consumer import Consumer
+from refjs.engine.connection import Connection
+from refjs.engine.observer import Change, Observer
+from refjs.explain.client_log import ClientLog
+from refjs.explain.phrases import code
+from refjs.explain.record import Decision, Record
+from refjs.explain.servers import Servers
+from refjs.explain.stream_log import StreamLog
+from refjs.types.message import Message
+from refjs.types.units import Nanos
+from refjs.wire.operations import Operation
+
+
+@final
+class Recorder:
+    """Records the decisions of one standalone server, or of the servers of one cluster.
+
+    ``clock`` returns the servers' current time. A broker knows only the time of its last event.
+    """
+
+    def __init__(self, clock: Callable[[], Nanos]) -> None:
+        self.record = Record()
+        self.servers = Servers(clock)
+        self.streams = StreamLog(self.record)
+        self._started: list[str] = []
+
+    def attach(self, broker: Broker) -> None:
+        """Observe ``broker`` from now on. Call this method again with the new broker after a server restarts."""
+        name = broker.options.server_name
+        if name in self._started:
+            self.record.add(Decision("restarted", f"Server {code(name)} restarted.", at=broker.engine.now))
+        self._started.append(name)
+        self.servers.running[name] = len(self._started), broker
+        broker.engine.router.observer = _ServerObserver(self, broker, len(self._started))
+
+    def detach(self, name: str) -> None:
+        """Stop reading the state of the server ``name``, because it has stopped. Its record is kept."""
+        self.servers.running.pop(name, None)
+
+    def warnings(self) -> list[Decision]:
+        """Return the mistakes that clients have made, with the most recent one last."""
+        return list(self.record.warnings.values())
+
+
+@final
+class _ServerObserver(Observer):
+    def __init__(self, recorder: Recorder, broker: Broker, start: int) -> None:
+        self._engine = broker.engine
+        self._streams = recorder.streams
+        self._clients = ClientLog(recorder.record, recorder.servers, broker.engine, start)
+
+    def operation(self, connection: Connection, operation: Operation) -> None:
+        self._clients.operation(connection, operation)
+
+    def delivered(self, connection: Connection, message: Message) -> None:
+        self._clients.delivered(connection, message)
+
+    def unheard(self, connection: Connection, message: Message) -> None:
+        self._clients.unheard(connection, message)
+
+    def error(self, connection: Connection, text: str) -> None:
+        self._clients.error(connection, text)
+
+    def closed(self, connection: Connection, reason: str) -> None:
+        self._clients.closed(connection, reason)
+
+    def changed(self, change: Change) -> None:
+        self._streams.changed(change, self._engine.now, is_replicated=not self._engine.cluster_view.is_standalone)
+
+    def inactive(self, account: str, stream: str, consumer: Consumer) -> None:
+        self._streams.inactive(account, stream, consumer, self._engine.now)

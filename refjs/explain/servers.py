@@ -1,0 +1,120 @@
+"""Read-only access to the current state of the servers that a recorder observes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, NamedTuple, final
+
+from refjs.broker.broker import Broker
+from refjs.explain.phrases import client_of, code, counted, listed
+from refjs.explain.record import ClientKey, Decision
+from refjs.subject.grammar import matches
+
+if TYPE_CHECKING:
+    from refjs.engine.connection import Connection
+    from refjs.jetstream.streams.stream_host import StreamHost
+    from refjs.replica.metadata_entries import AssignStream
+    from refjs.types.config import StreamConfig
+    from refjs.types.units import Nanos
+
+
+class StreamView(NamedTuple):
+    """A stream, with its best replica on the observed servers. ``host`` is None if they hold no replica."""
+
+    assignment: AssignStream
+    config: StreamConfig
+    host: StreamHost | None
+
+
+@final
+class Servers:
+    """The running servers of one recorder, by name."""
+
+    def __init__(self, clock: Callable[[], Nanos]) -> None:
+        self.now = clock
+        self.running: dict[str, tuple[int, Broker]] = {}
+        """Each server's broker, with the number that identifies this start of the server."""
+
+    def brokers(self) -> list[Broker]:
+        """Return the brokers of the running servers."""
+        return [broker for _, broker in self.running.values()]
+
+    def accounts(self) -> list[str]:
+        """Return the accounts that have JetStream enabled."""
+        services = [broker.jetstream for broker in self.brokers() if broker.jetstream is not None]
+        return sorted({name for service in services for name in service.streams})
+
+    def streams(self, account: str) -> list[StreamView]:
+        """Return the streams of an account, sorted by name."""
+        known = [each.jetstream.streams.get(account) for each in self.brokers() if each.jetstream is not None]
+        names = sorted({name for streams in known if streams is not None for name in streams.assignments})
+        return [view for name in names if (view := self.stream(account, name)) is not None]
+
+    def stream(self, account: str, name: str) -> StreamView | None:
+        """Return a stream with its leader's replica if possible, or None if no running server knows the stream."""
+        views = []
+        for broker in self.brokers():
+            streams = None if broker.jetstream is None else broker.jetstream.streams.get(account)
+            if streams is not None and name in streams.assignments:
+                views.append(StreamView(streams.assignments[name], streams.configs[name], streams.hosts.get(name)))
+        return views[0] if len(views) == 1 else max(views, key=_rank, default=None)
+
+    def capturing(self, account: str, subject: bytes) -> list[StreamView]:
+        """Return the streams whose subjects match ``subject``."""
+        return [
+            view
+            for view in self.streams(account)
+            if any(matches(each.encode(), subject) for each in view.config.subjects)
+        ]
+
+    def connections(self) -> dict[ClientKey, Connection]:
+        """Return the open client connections of all servers."""
+        return {
+            (start, connection.id): connection
+            for start, broker in self.running.values()
+            for connection in broker.engine.router.connections.values()
+        }
+
+    def subscriptions(self) -> list[tuple[str, str, bytes, bytes]]:
+        """Return the account, the client, the subject and the queue group of every client subscription."""
+        return [
+            (connection.account.name, client_of(connection), each.subject, each.queue)
+            for connection in self.connections().values()
+            for each in connection.subs.values()
+        ]
+
+    def outage(self, view: StreamView) -> list[Decision]:
+        """Return why a stream cannot commit changes, or an empty list if nothing prevents it."""
+        name, peers = code(view.config.name), view.assignment.peers
+        faults = [each.jetstream.fault for each in self.brokers() if each.jetstream and each.jetstream.fault]
+        if view.host is None:
+            text = f"Stream {name} is on {listed(map(code, peers))}, and no server that answers here holds a replica."
+            return [Decision("stream_elsewhere", text, "CLU-RD-004", "Start one of those servers, or ask it directly.")]
+        online, needed = _online(view), len(peers) // 2 + 1
+        if len(online) < needed:
+            missing = listed(code(each) for each in peers if each not in online)
+            text = (
+                f"Stream {name} has no quorum. With {counted(len(peers), 'replica')} it needs {needed} servers, "
+                f"and it cannot reach {missing}."
+            )
+            change = "Restore the missing servers. Three replicas tolerate one failure, but two replicas tolerate none."
+            return [Decision("no_quorum", text, "CLU-PUB-001", change)]
+        if not view.host.leading and not view.host.engine.cluster_view.leader_of(view.assignment):
+            text = f"Stream {name} has no leader." + (f" A disk failed: {faults[0]}" if faults else "")
+            return [Decision("no_leader", text, "CLU-RD-002", "Wait for the election to finish, and retry.")]
+        return []
+
+
+def _online(view: StreamView) -> list[str]:
+    """Return the servers of a stream that the holder of ``view.host`` can reach, including itself."""
+    if view.host is None:
+        return []
+    cluster = view.host.engine.cluster_view
+    if cluster.is_standalone or len(view.assignment.peers) == 1:
+        return list(view.assignment.peers)
+    return [each.name for each in cluster.members(view.assignment.group) if not each.offline]
+
+
+def _rank(view: StreamView) -> tuple[int, bool]:
+    """Prefer the replica that reaches the most servers, because an isolated server may still believe that it leads."""
+    return len(_online(view)), view.host is not None and view.host.leading

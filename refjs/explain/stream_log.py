@@ -1,0 +1,229 @@
+"""Records the changes to streams: which messages were stored, rejected or removed, and why."""
+
+from __future__ import annotations
+
+from collections import OrderedDict
+from collections.abc import Sequence
+from typing import Final, final
+
+from refjs.consumer.consumer import Consumer
+from refjs.engine.observer import Change
+from refjs.explain import advice, consumer_log
+from refjs.explain.phrases import code, span, text
+from refjs.explain.record import RARE_MAX, Decision, Record, only, remember
+from refjs.replica.entries import (
+    Adopt,
+    CreateConsumer,
+    DeleteConsumer,
+    ForConsumer,
+    PublishBatch,
+    Publishes,
+    ReleaseForConsumer,
+    RemoveUnneeded,
+)
+from refjs.replica.outcomes import BatchStored, GroupOutcome, PublishOutcomes, replaces_others
+from refjs.stream.copied import Copied
+from refjs.stream.entries import (
+    DeleteMessage,
+    Duplicate,
+    Expire,
+    Fire,
+    MessageLost,
+    Publish,
+    Purge,
+    PurgeRange,
+    Refused,
+    Skipped,
+    Stored,
+)
+from refjs.types.config import Retention
+from refjs.types.message import StoredMessage
+from refjs.types.units import SECOND, Nanos, Seq
+from refjs.wire import headers
+
+_RANGES_MAX: Final = 64
+"""The number of sequence ranges in one decision. A larger removal is split into several decisions."""
+_Reason = tuple[str, str, str, str]
+"""The cause, the end of the sentence, the rule and the advice for a removal."""
+_ROUTINE: Final = frozenset({"max_msgs", "max_bytes", "max_msgs_per_subject", "max_age", "ttl", "consumed", "rollup"})
+
+
+@final
+class StreamLog:
+    """Turns applied log entries into decisions. All servers of a cluster share one ``StreamLog``."""
+
+    def __init__(self, record: Record) -> None:
+        self._record = record
+        self._applied: OrderedDict[str, int] = OrderedDict()
+        """The last recorded log index of each Raft group, which prevents recording an entry once per replica."""
+        self._inactive: dict[tuple[str, str, str], Decision] = {}
+
+    def changed(self, change: Change, now: Nanos, *, is_replicated: bool) -> None:
+        """Record the effects of one log entry."""
+        if is_replicated:
+            group = change.assignment.group
+            if change.position <= self._applied.get(group, 0):
+                return
+            remember(self._applied, group, change.position, RARE_MAX)
+        log, entry = consumer_log.Writer(self._record, change, now), change.entry
+        if isinstance(entry, ForConsumer):
+            consumer_log.applied(log, entry)
+        elif isinstance(entry, CreateConsumer):
+            consumer_log.created(log, entry)
+        elif isinstance(entry, DeleteConsumer):
+            idle = self._inactive.pop((change.assignment.account, change.assignment.name, entry.name), None)
+            consumer_log.deleted(log, entry.name, idle)
+        elif isinstance(entry, Adopt):
+            _configured(log)
+        else:
+            for message, outcome in _publishes(change):
+                _published(log, message, outcome)
+        if change.removed or change.emptied:
+            _removed(log)
+
+    def inactive(self, account: str, stream: str, consumer: Consumer, now: Nanos) -> None:
+        """Remember that the next deletion of ``consumer`` is caused by its ``inactive_threshold``."""
+        self._inactive[account, stream, consumer.name] = consumer_log.inactivity(consumer, now)
+
+
+def _publishes(change: Change) -> Sequence[tuple[Publish | None, GroupOutcome]]:
+    """Return each message that the entry offered to the stream, with its outcome."""
+    entry, outcome = change.entry, change.outcome
+    if isinstance(entry, Publish):
+        return [(entry, outcome)]
+    if isinstance(entry, Publishes) and isinstance(outcome, PublishOutcomes):
+        return list(zip(entry.messages, outcome.outcomes, strict=True))
+    if isinstance(entry, PublishBatch):
+        if isinstance(outcome, BatchStored):
+            return [(None, each) for each in outcome.messages]
+        return [(each, outcome) for each in entry.messages]
+    if isinstance(entry, Copied):
+        return [(entry.message, outcome)]
+    return [(None, outcome)] if isinstance(entry, Fire) and isinstance(outcome, Stored) else []
+
+
+def _published(log: consumer_log.Writer, message: Publish | None, outcome: GroupOutcome) -> None:
+    if message is not None:
+        subject, block = text(message.subject), message.body[: message.header_size]
+    elif isinstance(outcome, Stored):
+        subject, block = text(outcome.message.subject), outcome.message.headers()
+    else:
+        return
+    config = log.change.replica.stream.config
+    stream, msg_id = code(config.name), text(headers.get(block, b"Nats-Msg-Id") or b"") if block else ""
+    if isinstance(outcome, Stored):
+        seq = outcome.message.seq
+        said = f"Stream {stream} stored a message on `{subject}` as sequence {seq}."
+        decision = Decision("stored", said, "STR-PUB-001", seqs=only(seq))
+    elif isinstance(outcome, Duplicate):
+        said = (
+            f"Not stored: the ID `{msg_id}` makes this publish a duplicate of message {outcome.seq}. Stream {stream} "
+            f"remembers each ID for {span(config.duplicate_window)}, even after the message is acknowledged or removed."
+        )
+        change = "Use a new ID, wait until the `duplicate_window` has passed, or shorten the window."
+        decision = Decision("duplicate", said, "STR-DUP-001", change, seqs=only(outcome.seq))
+    elif isinstance(outcome, Skipped):
+        said = (
+            f"Not stored: stream {stream} has interest retention, and no consumer matched `{subject}`. "
+            f"The publish was still acknowledged with sequence {outcome.seq}."
+        )
+        change = "Create the consumer before publishing, or use `limits` retention."
+        decision = Decision("no_interest", said, "STR-RET-005", change, seqs=only(outcome.seq))
+    elif isinstance(outcome, Refused):
+        decision = rejection(config.name, subject, outcome.error.code, outcome.error.text)
+    else:
+        return
+    decision.subject, decision.msg_id = subject, msg_id
+    log.add(decision, is_routine=isinstance(outcome, Stored))
+
+
+def rejection(stream: str, subject: str, err_code: int, description: str) -> Decision:
+    """Return the decision to reject a publish with a JetStream error."""
+    said = f"Not stored: stream {code(stream)} rejected a message on `{subject}`: {text(description)} ({err_code})."
+    return Decision("rejected", said, *advice.for_api_error(err_code), stream=stream, subject=subject)
+
+
+def _configured(log: consumer_log.Writer) -> None:
+    config = log.change.replica.stream.config
+    name = code(config.name)
+    if log.change.replica.revision > 1:
+        log.add(Decision("stream_updated", f"Stream {name} was updated.", "STR-UPD-007"))
+    else:
+        cause = f"{config.storage.value}_stream_created"
+        log.add(Decision(cause, f"Stream {name} was created with {config.storage.value} storage.", "STR-CFG-015"))
+    if 0 < config.max_age < SECOND:
+        said = f"Stream {name} has a `max_age` of only {span(config.max_age)}."
+        log.mistake(Decision("short_duration", said, "STR-LIM-010", consumer_log.CHECK_UNIT))
+
+
+def _removed(log: consumer_log.Writer) -> None:
+    """Record the removed messages, with one decision for each reason."""
+    change = log.change
+    by_reason: dict[_Reason, list[range]] = {}
+    if change.emptied and isinstance(change.entry, Purge | DeleteConsumer):
+        by_reason[_reason(change, None)] = [change.emptied]
+    else:
+        for message in change.removed:
+            _extend(by_reason.setdefault(_reason(change, message), []), message.seq)
+    for (cause, why, rule, remedy), ranges in by_reason.items():
+        for start in range(0, len(ranges), _RANGES_MAX):
+            part = tuple(ranges[start : start + _RANGES_MAX])
+            first, last, count = (
+                min(each.start for each in part),
+                max(each.stop for each in part) - 1,
+                sum(map(len, part)),
+            )
+            what = f"Message {first} was" if count == 1 else f"Messages from {first} to {last} were"
+            decision = Decision(f"removed_by_{cause}", f"{what} removed {why}.", rule, remedy, seqs=part)
+            log.add(decision, is_routine=cause in _ROUTINE)
+
+
+def _extend(ranges: list[range], seq: Seq) -> None:
+    if ranges and ranges[-1].stop == seq:
+        ranges[-1] = range(ranges[-1].start, seq + 1)
+    else:
+        ranges.append(range(seq, seq + 1))
+
+
+def _reason(change: Change, message: StoredMessage | None) -> _Reason:
+    """Return why the entry removed ``message``."""
+    entry, config = change.entry, change.replica.stream.config
+    if isinstance(entry, Purge | PurgeRange):
+        return "purge", "by a purge of the stream", "STR-PRG-001", "Limit the purge with `filter`, `seq` or `keep`."
+    if isinstance(entry, DeleteMessage):
+        return "request", "by a delete request", "STR-MDEL-001", "Set `deny_delete` to forbid such requests."
+    if isinstance(entry, MessageLost):
+        return "disk", "because the disk could not be read", "STR-SEQ-004", "Use three replicas to survive disk damage."
+    if isinstance(entry, DeleteConsumer | ReleaseForConsumer | RemoveUnneeded):
+        why = "because the stream has interest retention and no remaining consumer needed it"
+        return "lost_interest", why, "STR-RET-006", "Keep a durable consumer on the stream, or use `limits` retention."
+    if isinstance(entry, ForConsumer | CreateConsumer):
+        is_queue = config.retention is Retention.WORK_QUEUE
+        why = f"after {'its consumer' if is_queue else 'every interested consumer'} had finished with it"
+        why += f", because the stream has `{config.retention.value}` retention"
+        return "consumed", why, "STR-RET-001" if is_queue else "STR-RET-005", "Use `limits` retention to keep messages."
+    if isinstance(entry, Expire) and message is not None:
+        if 0 < config.max_age <= entry.timestamp - message.ts:
+            why = f"by `max_age` ({span(config.max_age)}), which applies even to unacknowledged messages"
+            return "max_age", why, "STR-LIM-010", "Raise `max_age`, or set it to 0."
+        return "ttl", "by the `Nats-TTL` header", "STR-TTL-001", "Publish with a longer TTL."
+    if isinstance(entry, Fire | Publish | Publishes | PublishBatch | Copied) and message is not None:
+        return _displaced(change, message)
+    return "update", "because an update lowered a limit or changed the retention policy", "STR-UPD-007", ""
+
+
+def _displaced(change: Change, message: StoredMessage) -> _Reason:
+    """Return why a new message displaced ``message``. The limits are tried in the order in which they are enforced."""
+    stream = change.replica.stream
+    config, chain = stream.config, stream.store.subjects.get(message.subject)
+    remedy = "Raise the limit, or set `discard` to `new` to reject new messages instead."
+    if replaces_others(change.outcome):
+        return "rollup", "by a message with a `Nats-Rollup` header", "STR-ROL-001", "Publish without that header."
+    if chain is not None and 0 < config.max_msgs_per_subject <= chain.count:
+        why = f"by `max_msgs_per_subject` ({config.max_msgs_per_subject:,})"
+        return "max_msgs_per_subject", why, "STR-LIM-003", "Raise the limit. In a key-value bucket it is the history."
+    if 0 < config.max_msgs <= len(stream.store):
+        return "max_msgs", f"by `max_msgs` ({config.max_msgs:,}) to make room", "STR-LIM-001", remedy
+    if config.max_bytes > 0 and not isinstance(change.entry, Fire):
+        return "max_bytes", f"by `max_bytes` ({config.max_bytes:,}) to make room", "STR-LIM-002", remedy
+    return "schedule", "because its schedule ended", "STR-SCH-006", ""

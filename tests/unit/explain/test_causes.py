@@ -1,0 +1,315 @@
+"""Each cause that ``explain`` knows is named in the situation that produces it."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+
+import refjs.explain
+from refjs.explain import Question, QuestionError, Recorder, explain, overview, record, suspicious
+from refjs.types.time_text import format_time
+from refjs.types.units import MILLISECOND, SECOND
+from refjs.wire import client as wire
+from tests.support.virtual_api import received
+from tests.unit.explain.scene import Scene
+
+Action = Callable[[Scene], object]
+
+
+@pytest.mark.parametrize(
+    ("config", "action", "cause"),
+    [
+        ({"max_msgs": 2}, lambda s: s.app.send("s.b"), "max_msgs"),
+        ({"max_msgs": 9, "max_msgs_per_subject": 2}, lambda s: s.app.send("s.a"), "max_msgs_per_subject"),
+        ({"max_age": SECOND}, lambda s: s.server.advance("2s"), "max_age"),
+        ({"allow_rollup_hdrs": True}, lambda s: s.app.send("s.a", Nats_Rollup="sub"), "rollup"),
+        ({}, lambda s: s.app.api("STREAM.PURGE.S"), "purge"),
+        ({}, lambda s: s.app.api("STREAM.PURGE.S", keep=1), "purge"),
+        ({}, lambda s: s.app.api("STREAM.MSG.DELETE.S", seq=1), "request"),
+        ({}, lambda s: s.app.api("STREAM.UPDATE.S", name="S", subjects=["s.>"], max_msgs=1), "update"),
+        ({"retention": "interest"}, lambda s: s.app.api("CONSUMER.DELETE.S.C"), "lost_interest"),
+        ({"retention": "workqueue"}, lambda s: s.app.ack(s.app.pull()[0]), "consumed"),
+    ],
+)
+def test_a_removal_names_its_cause(scene: Scene, config: dict[str, object], action: Action, cause: str) -> None:
+    """The explanation of a removed message names the limit or request that removed it."""
+    scene.app.stream(0, **config)
+    scene.app.consumer()
+    for _ in range(2):
+        scene.app.send("s.a")
+    action(scene)
+
+    assert scene.why(seq=1).cause == f"removed_by_{cause}"
+
+
+def test_a_ttl_is_not_mistaken_for_max_age(scene: Scene) -> None:
+    """A message that expires before the stream's maximum age was removed by its TTL."""
+    scene.app.stream(allow_msg_ttl=True, max_age=3600 * SECOND)
+    scene.app.send("s.a", Nats_TTL="2s")
+    scene.server.advance("3s")
+
+    assert scene.why(seq=1).cause == "removed_by_ttl"
+
+
+@pytest.mark.parametrize(
+    ("config", "action", "cause"),
+    [
+        ({}, lambda _: None, "no_pull_request"),
+        ({}, lambda s: s.app.pull(2), "awaiting_ack"),
+        ({}, lambda s: s.app.ack(s.app.pull(2)[0], b"-NAK 1h"), "delayed"),
+        ({}, lambda s: s.app.ack(s.app.pull(2)[0], b"+TERM"), "terminated"),
+        ({}, lambda s: (s.app.pull(9), s.server.advance("31s")), "redelivered"),
+        ({"ack_policy": "all"}, lambda s: s.app.ack(s.app.pull(2)[1]), "acked_by_later_ack"),
+        ({"deliver_policy": "new"}, lambda s: s.app.pull(), "started_later"),
+        ({"deliver_policy": "last_per_subject", "filter_subject": "s.>"}, lambda s: s.app.pull(), "started_later"),
+        ({"pause_until": format_time(4_000_000_000 * SECOND)}, lambda s: s.app.pull(), "paused"),
+        ({"deliver_subject": "to.c"}, lambda s: s.app.subscribe("to.*"), "no_subscriber"),
+        ({"deliver_subject": "to", "deliver_group": "g"}, lambda s: s.app.subscribe("to"), "no_subscriber"),
+        (
+            {"priority_policy": "overflow", "priority_groups": ["g"]},
+            lambda s: s.app.pull(group="g", min_pending=9),
+            "overflow",
+        ),
+    ],
+)
+def test_a_consumer_and_its_message_agree(scene: Scene, config: dict[str, object], action: Action, cause: str) -> None:
+    """The question about a consumer and the question about its first message lead to the same cause."""
+    scene.app.stream(2)
+    assert "error" not in scene.app.consumer(**config)
+    action(scene)
+
+    assert (scene.why(consumer="C").cause, scene.why(seq=1).cause) == (cause, cause)
+
+
+def test_a_client_that_ignores_flow_control_is_named(scene: Scene) -> None:
+    """A push consumer stops if its client does not answer flow control requests."""
+    scene.app.stream()
+    for _ in range(12):
+        scene.app.send("s.a", b"x" * 500_000)
+    scene.connect("reader").subscribe("to")
+    scene.app.consumer(deliver_subject="to", flow_control=True, idle_heartbeat=SECOND)
+
+    assert scene.why(consumer="C").cause == "flow_control"
+
+
+def test_two_applications_share_a_durable(scene: Scene) -> None:
+    """If two clients read one consumer, the explanation names both."""
+    scene.app.stream(2)
+    scene.app.consumer()
+    for app in (scene.connect("billing"), scene.connect("audit")):
+        app.ack(app.pull()[0])
+
+    assert "(`billing`, `audit`)" in scene.why(consumer="C").text
+
+
+def test_publishes_that_are_not_stored(scene: Scene) -> None:
+    """A rejected or dropped publish is explained by its subject and by its ID, even without a reply subject."""
+    scene.app.stream(retention="interest")
+    scene.app.send("s.unwanted", Nats_Msg_Id="1")
+    scene.app.send("s.key", Nats_Msg_Id="2", Nats_Expected_Last_Sequence="7")
+    scene.app.api("STREAM.CREATE.T", name="T", subjects=["t"], max_msgs=1, discard="new")
+    scene.app.client.send(wire.pub(b"t", b"") * 2)
+
+    assert scene.why(msg_id="1").cause == scene.why(stream="S", seq=1).cause == "no_interest"
+    assert scene.why(msg_id="2").text.endswith("wrong last sequence: 1 (10071).")
+    assert len(explain(scene.recorder, Question(subject="s.key")).history) == 1
+    assert "maximum messages exceeded" in scene.why(subject="t").text
+
+
+def test_a_retry_after_the_window_is_stored_twice(scene: Scene) -> None:
+    """The explanation of an ID that was stored twice compares the gap with the duplicate window."""
+    scene.app.stream()
+    scene.app.send("s.a", Nats_Msg_Id="x")
+    scene.server.advance("3m")
+    scene.app.send("s.a", Nats_Msg_Id="x")
+
+    assert scene.why(msg_id="x").text.endswith("3 min apart, and the `duplicate_window` is only 2 min.")
+
+
+@pytest.mark.parametrize(
+    ("pattern", "subject", "why"),
+    [("a.*", "a.b.c", "exactly one token"), ("a.>", "a", "at least one more"), ("A.b", "a.b", "case-sensitive")],
+)
+def test_a_near_miss_is_shown(scene: Scene, pattern: str, subject: str, why: str) -> None:
+    """A publish that reached nobody is explained with the subscription that almost matched."""
+    scene.connect("reader").subscribe(pattern)
+    scene.app.send(subject)
+
+    dropped, miss = explain(scene.recorder, Question(subject=subject)).reasons
+
+    assert dropped.cause == "no_receiver"
+    assert why in miss.text
+
+
+def test_a_client_without_echo_misses_its_own_message(scene: Scene) -> None:
+    """The publisher's own subscription is not described as missing if the publisher turned echo off."""
+    quiet = scene.connect("quiet", echo=False)
+    quiet.subscribe("news")
+    quiet.send("news")
+
+    assert scene.why(subject="news").cause == "no_echo"
+
+
+def test_a_subscription_came_too_late(scene: Scene) -> None:
+    """A subscription that follows the publish is mentioned."""
+    scene.app.send("news")
+    scene.app.subscribe("news")
+
+    assert "One matches now" in scene.why(subject="news").text
+
+
+def test_streams_that_are_gone(scene: Scene) -> None:
+    """A missing stream was deleted by a named client, or was lost in a restart because it had memory storage."""
+    scene.app.stream(1, storage="memory")
+    scene.app.consumer()
+    scene.app.api("STREAM.CREATE.T", name="T")
+    scene.app.api("STREAM.DELETE.T")
+    scene.restart()
+
+    assert scene.why(consumer="C").cause == scene.why(stream="S", seq=1).cause == "lost_in_restart"
+    assert scene.why(stream="T").text.endswith("at the request of `app`.")
+
+
+def test_a_closed_connection_is_explained(scene: Scene) -> None:
+    """A client that never answers a PING can still be explained after its connection has closed."""
+    scene.server.advance("10m")
+
+    assert scene.why(connection="app").rule == "PRO-LIV-001"
+
+
+@pytest.mark.parametrize(
+    ("action", "cause"),
+    [
+        (lambda s: s.app.subscribe("x", sid=0), "reused_sid"),
+        (lambda s: s.connect("other", passwd="hunter2"), "unknown_connect_option"),
+        (lambda s: s.app.ack(s.app.pull()[0], b"ACK"), "malformed_ack"),
+        (lambda s: s.app.ack(s.app.pull()[0], b"-NAK 5"), "malformed_ack"),
+        (lambda s: s.app.client.send(wire.pub(b"$JS.ACK.S.C.1", b"")), "malformed_ack"),
+        (lambda s: s.app.ack([s.app.pull()[0], s.server.advance("31s")][0]), "late_ack"),
+        (lambda s: s.app.ack([s.app.pull()[0], s.app.api("CONSUMER.DELETE.S.C")][0]), "ack_without_consumer"),
+        (lambda s: (s.app.consumer("N", ack_policy="none"), s.app.ack(s.app.pull(name="N")[0])), "needless_ack"),
+        (lambda s: s.app.send("s.a", nats_msg_id="1"), "header_case"),
+        (lambda s: s.app.send("s.*"), "wildcard_publish"),
+        (lambda s: s.app.client.send(wire.pub(b"$JS.API.STREAM.INFO.S", b"")), "no_reply_subject"),
+        (lambda s: s.app.consumer("F", filter_subject="other"), "filter_outside_stream"),
+        (lambda s: s.app.api("STREAM.CREATE.T", name="T", max_age=600 * MILLISECOND), "short_duration"),
+        (lambda s: s.app.subscribe("a..b"), "protocol_error"),
+    ],
+)
+def test_a_mistake_gets_one_warning(scene: Scene, action: Action, cause: str) -> None:
+    """Each mistake produces exactly one warning, which contains no secret."""
+    scene.app.stream(1)
+    scene.app.consumer()
+    action(scene)
+
+    assert scene.warnings() == [cause]
+    assert "hunter2" not in repr(scene.recorder.record.rare)
+
+
+def test_a_correct_client_gets_no_warning(scene: Scene) -> None:
+    """Probing for a stream, an expired pull, a nak and an extended ack wait are not mistakes."""
+    scene.app.api("STREAM.INFO.S")
+    scene.app.stream(2)
+    scene.app.consumer()
+    first, second = scene.app.pull(3, expires=SECOND)
+    scene.server.advance("20s")
+    scene.app.ack(first, b"-NAK")
+    scene.app.ack(second, b"+WPI")
+    scene.server.advance("20s")
+    for message in (second, *scene.app.pull()):
+        scene.app.ack(message)
+
+    assert scene.warnings() == []
+
+
+def test_a_failed_test_sees_the_problems(scene: Scene) -> None:
+    """The summary for a failed test names a blocked consumer and a publish that reached nobody."""
+    scene.app.stream(2)
+    scene.app.consumer(max_ack_pending=1)
+    scene.app.pull(2)
+    scene.app.send("typo.a")
+
+    assert {"max_ack_pending", "no_receiver"} <= {each.cause for each in suspicious(scene.recorder)}
+
+
+@pytest.mark.parametrize(
+    ("question", "sentence"),
+    [
+        (Question(), "Name one thing to explain"),
+        (Question(subject="a", consumer="C"), "Name one thing to explain"),
+        (Question(seq=-1), "must be 1 or higher"),
+        (Question(stream="s"), "No stream is named `s`; use one of these streams: `S`, `T`."),
+        (Question(consumer="\x1b[2J"), r"No consumer is named `\x1b[2J`; use one of these consumers: `C`."),
+        (Question(connection="nobody"), "No client is named `nobody`; use one of these clients: `app`."),
+        (Question(seq=1), "Several streams fit"),
+    ],
+)
+def test_a_bad_question_gets_one_sentence(scene: Scene, question: Question, sentence: str) -> None:
+    """An incomplete question or an unknown name is answered with what to do."""
+    scene.app.stream()
+    scene.app.consumer()
+    scene.app.api("STREAM.CREATE.T", name="T")
+
+    with pytest.raises(QuestionError, match=re.escape(sentence)):
+        explain(scene.recorder, question)
+
+
+def test_traffic_does_not_push_out_a_rare_decision(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The record is bounded, says that it has forgotten, and keeps a deletion while routine decisions are dropped."""
+    monkeypatch.setattr(record, "ROUTINE_MAX", 10)
+    scene = Scene()
+    scene.app.stream(max_msgs=1)
+    scene.app.consumer()
+    scene.app.api("CONSUMER.DELETE.S.C")
+    for _ in range(30):
+        scene.app.send("s.a")
+
+    answer = explain(scene.recorder, Question(seq=1))
+
+    assert (answer.reasons[0].cause, answer.is_complete, len(scene.recorder.record.routine)) == ("forgotten", False, 10)
+    assert scene.why(consumer="C").cause == "consumer_deleted"
+
+
+def test_observing_and_asking_change_nothing() -> None:
+    """A server sends the same bytes with a recorder that is asked at every step, and without a recorder."""
+
+    def transcript(*, is_observed: bool) -> list[object]:
+        scene, seen = Scene(), list[object]()
+        if not is_observed:
+            scene.server.broker.engine.router.observer = None
+        scene.app.stream(6, max_msgs=5)
+        scene.app.consumer(max_deliver=2, max_ack_pending=3)
+        for kind in (b"-NAK", b"+ACK", b"+WPI", b"-NAK 9s", b"+TERM", b"+ACK"):
+            messages = scene.app.pull(2, expires=40 * SECOND)
+            for message in messages[:1]:
+                scene.app.ack(message, kind)
+            if is_observed:
+                assert overview(scene.recorder, "S")["messages"]
+                suspicious(scene.recorder)
+            scene.server.advance("17s")
+            seen += [(each.subject, each.reply, each.payload) for each in [*messages, *received(scene.app.client)]]
+        return seen
+
+    assert transcript(is_observed=True) == transcript(is_observed=False) != []
+
+
+def test_every_cited_rule_exists() -> None:
+    """Each rule ID in an explanation is a rule of the catalogue."""
+    package = Path(refjs.explain.__file__).parent
+    catalogue = "".join(page.read_text("utf-8") for page in (Path(__file__).parents[3] / "docs/spec").glob("*.md"))
+    cited = {
+        rule
+        for path in package.glob("*.py")
+        for rule in re.findall(r"\b[A-Z]{3}-[A-Z]+-\d{3}", path.read_text("utf-8"))
+    }
+
+    assert len(cited) > 50
+    assert sorted(rule for rule in cited if f"**{rule}**" not in catalogue) == []
+
+
+def test_a_recorder_without_servers_still_answers() -> None:
+    """After every server has stopped, a question gets an answer instead of an internal error."""
+    assert explain(Recorder(lambda: 0), Question(subject="a")).reasons[0].cause == "not_published"
