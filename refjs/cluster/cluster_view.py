@@ -38,8 +38,14 @@ class GroupedClusterView(ClusterView):
     """A cluster view based on this server's Raft groups and on the status that other servers report."""
 
     def __init__(
-        self, options: BrokerOptions, logs: ClusterLogs, roster: Roster, leader_queries: LeaderQueries
+        self,
+        options: BrokerOptions,
+        logs: ClusterLogs,
+        roster: Roster,
+        leader_queries: LeaderQueries,
+        begin_handover: Callable[[Group, ServerId], None],
     ) -> None:
+        self._begin_handover = begin_handover
         self._options = options
         self._logs = logs
         self._roster = roster
@@ -167,8 +173,7 @@ class GroupedClusterView(ClusterView):
         successor = self._successor(known, wish)
         if isinstance(successor, ApiError):
             return successor
-        known.raft.transfer(successor, self._logs.now)
-        known.touch()
+        self._begin_handover(known, successor)
         return None
 
     def hand_over_meta(self, wish: Placement) -> ApiError | None:

@@ -13,6 +13,9 @@ from refjs.cluster.messages import (
     GroupAbandoned,
     GroupMembersFinal,
     GroupMessage,
+    HandoverNotice,
+    HandoverScope,
+    HandoverStage,
     InterestHeartbeat,
     InterestRequest,
     InterestSnapshot,
@@ -43,6 +46,7 @@ _LEADER_QUERY: Final = 8
 _LEADER_REPLY: Final = 9
 _MEMBERS_FINAL: Final = 10
 _ABANDONED: Final = 11
+_HANDOVER: Final = 12
 
 
 @final
@@ -103,6 +107,8 @@ def encode(message: PeerMessage, last_target: LastTarget | None = None) -> bytes
             _write_interest(out, message.interest)
         case ServerStatus() | LeaderQuery() | LeaderReply() | GroupMembersFinal() | GroupAbandoned():
             _write_of_servers(out, message)
+        case HandoverNotice():
+            _write_handover(out, message)
         case _:
             assert_never(message)
     return out.done()
@@ -163,6 +169,27 @@ def _write_of_servers(
             assert_never(message)
 
 
+def _write_handover(out: Writer, notice: HandoverNotice) -> None:
+    out.u64(_HANDOVER)
+    out.text(notice.sender)
+    out.u64(notice.stage.value)
+    out.text(notice.group)
+    out.text(notice.scope.account)
+    out.blobs(notice.scope.streams)
+    out.blobs(notice.scope.subjects)
+
+
+def _read_handover(reader: Reader) -> HandoverNotice:
+    sender, number, group = ServerId(reader.text()), reader.u64(), reader.text()
+    scope = HandoverScope(reader.text(), reader.blobs(), reader.blobs())
+    stages = [each for each in HandoverStage if each.value == number]
+    if not stages:
+        raise CorruptData(f"unknown handover stage {number}")
+    if not all(is_valid_pattern(each) for each in [*scope.streams, *scope.subjects]):
+        raise CorruptData("a handover has an invalid subject")
+    return HandoverNotice(sender, stages[0], group, scope)
+
+
 def decode(data: bytes, last_target: LastTarget | None = None) -> PeerMessage:
     """Decode a message that ``encode`` produced. Raise ``CorruptData`` if ``data`` is not a valid message."""
     reader = Reader(data)
@@ -180,7 +207,7 @@ def parties(message: PeerMessage) -> tuple[str, str]:
             return message.message.source, message.message.target
         case InterestUpdate() | InterestHeartbeat() | InterestRequest() | InterestSnapshot():
             return message.sender, ""
-        case ServerStatus() | LeaderQuery() | LeaderReply() | GroupMembersFinal() | GroupAbandoned():
+        case ServerStatus() | LeaderQuery() | LeaderReply() | GroupMembersFinal() | GroupAbandoned() | HandoverNotice():
             return message.sender, ""
         case _:
             assert_never(message)
@@ -218,7 +245,7 @@ def _read(reader: Reader, last_target: LastTarget) -> PeerMessage:
         return InterestRequest(ServerId(reader.text()))
     if tag == _SNAPSHOT:
         return InterestSnapshot(ServerId(reader.text()), reader.u64(), reader.u64(), _read_interest(reader))
-    return _read_of_servers(tag, reader)
+    return _read_handover(reader) if tag == _HANDOVER else _read_of_servers(tag, reader)
 
 
 def _read_of_servers(tag: int, reader: Reader) -> PeerMessage:

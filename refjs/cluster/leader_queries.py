@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import Final, TypeAlias, final
 
 from refjs.cluster.events import SendPeer
@@ -10,13 +11,16 @@ from refjs.cluster.messages import LeaderQuery, LeaderReply
 from refjs.cluster.roster import Roster
 from refjs.engine.cluster_view import ReplyCallback
 from refjs.engine.timers import Timer, Timers
-from refjs.types.units import SECOND, Nanos
+from refjs.types.units import MILLISECOND, SECOND, Nanos, ServerId
 
 TIMEOUT: Final[Nanos] = 4 * SECOND
 """How long a query waits for stream leaders to respond.
 
 A stream whose leader does not respond in time is omitted from the query's result.
 """
+
+_FIRST_RETRY: Final[Nanos] = 20 * MILLISECOND
+"""The delay before a query is repeated for streams that had no leader. The delay doubles with each attempt."""
 
 Known: TypeAlias = Callable[[str, str], list[tuple[str, bytes]]]
 """A function that answers a query about an account, with one response for each stream that this server leads."""
@@ -26,11 +30,18 @@ Known: TypeAlias = Callable[[str, str], list[tuple[str, bytes]]]
 class _Question:
     """A pending query, with the responses received so far and the streams that have not responded."""
 
-    def __init__(self, streams: list[str], callback: ReplyCallback, give_up: Callable[[Nanos], None]) -> None:
+    def __init__(
+        self, query: LeaderQuery, streams: list[str], callback: ReplyCallback, timer: Timer, deadline: Nanos
+    ) -> None:
+        self.query = query
+        self.deadline = deadline
+        self.silent: dict[ServerId, None] = {}
+        """The online servers that have not replied to the latest attempt."""
+        self.retry_delay = _FIRST_RETRY
         self.awaited = dict.fromkeys(streams)
         self.known: dict[str, bytes] = {}
         self.callback = callback
-        self.timer = Timer(give_up)
+        self.timer = timer
 
     def take(self, known: list[tuple[str, bytes]]) -> bool:
         """Record the responses in ``known``. Return whether every stream has now responded."""
@@ -72,25 +83,40 @@ class LeaderQueries:
             return
         self._number += 1
         number = self._number
-        question = _Question(streams, callback, lambda _now: self._close(number))
-        self._open[number] = question
-        if question.take(self._known(account, about)):
+        query, timer = LeaderQuery(self._roster.me, number, account, about), Timer(partial(self._attempt, number))
+        self._open[number] = _Question(query, streams, callback, timer, now + TIMEOUT)
+        self._attempt(number, now)
+
+    def is_waiting(self) -> bool:
+        """Return whether any query is pending."""
+        return len(self._open) > 0
+
+    def _attempt(self, number: int, now: Nanos) -> None:
+        question = self._open[number]
+        query = question.query
+        if now >= question.deadline or question.take(self._known(query.account, query.about)):
             self._close(number)
             return
-        self._on_reply += [
-            SendPeer(other, LeaderQuery(self._roster.me, number, account, about)) for other in self._roster.others
-        ]
-        self._timers.set(question.timer, now + TIMEOUT)
+        self._on_reply += [SendPeer(other, query) for other in self._roster.others]
+        question.silent = {other: None for other in self._roster.others if self._roster.online(other, now)}
+        self._timers.set(question.timer, question.deadline)
 
-    def receive(self, message: LeaderQuery | LeaderReply) -> None:
+    def receive(self, message: LeaderQuery | LeaderReply, now: Nanos) -> None:
         """Respond to another server's query, or record a response to one of this server's queries."""
         if isinstance(message, LeaderQuery):
             known = self._known(message.account, message.about)
             self._on_reply.append(SendPeer(message.sender, LeaderReply(self._roster.me, message.number, known)))
             return
         question = self._open.get(message.number)
-        if question is not None and question.take(message.known):
+        if question is None:
+            return
+        if question.take(message.known):
             self._close(message.number)
+        elif message.sender in question.silent:
+            del question.silent[message.sender]
+            if not question.silent:  # All servers have replied, so the remaining streams are between two leaders.
+                self._timers.set(question.timer, min(now + question.retry_delay, question.deadline))
+                question.retry_delay *= 2
 
     def _close(self, number: int) -> None:
         question = self._open.pop(number)

@@ -8,12 +8,15 @@ stopped.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from enum import StrEnum, unique
-from typing import Final, final
+from typing import Final, TypeAlias, final
 
 from refjs.raft.messages import Members, Peers
 from refjs.raft.node import Raft
 from refjs.types.units import Nanos, ServerId
+
+HandOver: TypeAlias = Callable[[ServerId], None]
 
 CAUGHT_UP: Final = 64
 """The maximum number of entries by which a learner may lag when it is promoted to voter.
@@ -43,11 +46,14 @@ class MembershipProgress:
         self.description = description
 
 
-def reshape(raft: Raft, wanted: Peers, now: Nanos, *, away: Peers = ()) -> MembershipProgress:
+def reshape(
+    raft: Raft, wanted: Peers, now: Nanos, *, away: Peers = (), hand_over: HandOver | None = None
+) -> MembershipProgress:
     """Take the next step of a membership change in a group that this server leads.
 
     Once the group has exactly the ``wanted`` members, this function reports the stage ``META``. Learners listed in
-    ``away`` are not promoted to voters yet.
+    ``away`` are not promoted to voters yet. If this server must leave the group, it calls ``hand_over`` with its
+    successor, or starts a Raft leadership transfer itself if ``hand_over`` is None.
     """
     members = raft.members
     if raft.state.members.last_change > raft.commit:
@@ -60,7 +66,7 @@ def reshape(raft: Raft, wanted: Peers, now: Nanos, *, away: Peers = ()) -> Membe
         return MembershipProgress(Stage.CATCHUP, "waiting for peer to catch up before adding it")
     if joining:
         return _promote(raft, members, joining, away)
-    return _dismiss(raft, members, wanted, now)
+    return _dismiss(raft, members, wanted, now, hand_over)
 
 
 def _promote(raft: Raft, members: Members, joining: Peers, away: Peers) -> MembershipProgress:
@@ -83,7 +89,7 @@ def _has_caught_up(raft: Raft, peer: ServerId) -> bool:
     return progress.match > 0 and raft.commit - progress.match <= CAUGHT_UP
 
 
-def _dismiss(raft: Raft, members: Members, wanted: Peers, now: Nanos) -> MembershipProgress:
+def _dismiss(raft: Raft, members: Members, wanted: Peers, now: Nanos, hand_over: HandOver | None) -> MembershipProgress:
     """Remove one departing voter, or transfer leadership if the leader is the last voter that must leave."""
     progress = raft.state.progress
     leaving = [peer for peer in members.voters if peer not in wanted and peer != raft.me]
@@ -96,5 +102,8 @@ def _dismiss(raft: Raft, members: Members, wanted: Peers, now: Nanos) -> Members
     # Choose a different successor on each attempt, because a leadership transfer to one server may keep failing.
     turn = now // raft.state.config.transfer_timeout
     successor = successors[turn % len(successors)]
-    raft.transfer(successor, now)
+    if hand_over is None:
+        raft.transfer(successor, now)
+    else:
+        hand_over(successor)
     return MembershipProgress(Stage.TRANSFER, f"transferring leadership to {successor}")

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from enum import IntEnum, unique
 from typing import TypeAlias, final
 
 from refjs.engine.router import RouteTo
@@ -174,6 +175,44 @@ class GroupAbandoned:
         self.group = group
 
 
+@unique
+class HandoverStage(IntEnum):
+    """The steps of a handover (``cluster.handover``). The values are sent to other servers."""
+
+    PAUSE = 1
+    PAUSED = 2
+    RESUME = 3
+
+
+@final
+class HandoverScope:
+    """The client messages that a Raft group serves.
+
+    A stream's group serves ``subjects`` and the JetStream subjects that name one of ``streams``, in ``account``. An
+    empty ``account`` stands for the meta group, which serves the JetStream API of all accounts.
+    """
+
+    __slots__ = ("account", "streams", "subjects")
+
+    def __init__(self, account: str, streams: list[bytes], subjects: list[Subject]) -> None:
+        self.account = account
+        self.streams = streams
+        self.subjects = subjects
+
+
+@final
+class HandoverNotice:
+    """One step in the handover of the Raft group ``group``. Only a ``PAUSE`` notice has a meaningful ``scope``."""
+
+    __slots__ = ("group", "scope", "sender", "stage")
+
+    def __init__(self, sender: ServerId, stage: HandoverStage, group: str, scope: HandoverScope | None = None) -> None:
+        self.sender = sender
+        self.stage = stage
+        self.group = group
+        self.scope = scope or HandoverScope("", [], [])
+
+
 PeerMessage: TypeAlias = (
     RouteTo
     | GroupMessage
@@ -186,4 +225,5 @@ PeerMessage: TypeAlias = (
     | LeaderReply
     | GroupMembersFinal
     | GroupAbandoned
+    | HandoverNotice
 )

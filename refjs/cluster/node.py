@@ -7,6 +7,7 @@ A clustered server runs the same broker as a standalone server. In a cluster, th
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import partial
 from typing import assert_never, final
 
 from refjs.account.crypto import Crypto
@@ -29,6 +30,7 @@ from refjs.cluster.events import (
 )
 from refjs.cluster.group import Group
 from refjs.cluster.group_compaction import GroupCompaction
+from refjs.cluster.handover import Handovers
 from refjs.cluster.interest import ClusterInterest
 from refjs.cluster.leader_queries import LeaderQueries
 from refjs.cluster.logs import META, ClusterLogs
@@ -37,6 +39,7 @@ from refjs.cluster.messages import (
     GroupAbandoned,
     GroupMembersFinal,
     GroupMessage,
+    HandoverNotice,
     InterestHeartbeat,
     InterestRequest,
     InterestSnapshot,
@@ -55,12 +58,15 @@ from refjs.cluster.recovery.single_replica_recovery import SingleReplicaRecovery
 from refjs.cluster.roster import Roster
 from refjs.engine.events import (
     Announced,
+    ConnectionClosed,
     DeadlineReached,
     DiskFailed,
     DiskSynced,
     JetStreamSwitched,
+    LeafReceived,
     RareEvent,
     Received,
+    Stopping,
     SyncDisk,
 )
 from refjs.engine.options import BrokerOptions
@@ -105,7 +111,9 @@ class Node:
         )
         self._membership_manager = MembershipManager(self._logs, self._roster)
         self._lost_quorums = LostQuorums(self._logs, self._roster)
-        self._cluster_view = GroupedClusterView(options, self._logs, self._roster, self._leader_queries)
+        self._cluster_view = GroupedClusterView(
+            options, self._logs, self._roster, self._leader_queries, self._begin_handover
+        )
         self.broker = Broker(
             options,
             now=now,
@@ -121,6 +129,14 @@ class Node:
         accounts = self.broker.accounts.by_name
         self._interest = ClusterInterest(cluster.me, rng.next64(), others, accounts, self._outgoing, now)
         self.broker.accounts.watchers.append(self._interest)
+        self._handovers = Handovers(
+            self.broker,
+            self._logs,
+            self._roster,
+            self._outgoing,
+            advertise=self._interest.send_updates,
+            is_querying=self._leader_queries.is_waiting,
+        )
         self._single_replica_recovery = SingleReplicaRecovery(self._logs, self.broker.engine)
         self._quorum_override = QuorumOverride(self._logs, self.broker.engine)
         self._compaction = GroupCompaction(self._logs, cluster.compact_entries)
@@ -140,14 +156,17 @@ class Node:
     def step(self, event: NodeEvent, now: Nanos) -> list[NodeEffect]:
         """Handle ``event`` and return the resulting effects. ``now`` must never decrease between calls."""
         self._logs.now = now
-        self._take(event, now)
+        if self._handovers.is_active:
+            self._take_during_handover(event, now)
+        else:
+            self._take(event, now)
         if now >= self._logs.timers.quiet_until:
             self._logs.timers.fire_due(now)
         is_status_due = now >= self._roster.send_at
         if is_status_due:
             self._look_after(now)
         effects: list[NodeEffect] = []
-        self._run_until_idle(effects)
+        self._finish_turn(effects, now)
         flushed = self.broker.flush()
         if flushed:
             effects += flushed
@@ -205,6 +224,15 @@ class Node:
         else:
             self._take_rare(event, now)
 
+    def _take_during_handover(self, event: NodeEvent, now: Nanos) -> None:
+        self.broker.begin(now)
+        if isinstance(event, (Received, LeafReceived, ConnectionClosed)):
+            self._handovers.input.take(event, now)
+            return
+        if isinstance(event, Stopping):
+            self._handovers.end_pauses(now)
+        self._take(event, now)
+
     def _take_rare(self, event: RareEvent | PeerEvent, now: Nanos) -> None:
         match event:
             case PeerFound() | PeerLost() | ClusterBootstrapped() | Retiring():
@@ -255,6 +283,9 @@ class Node:
             if group.raft.leads():
                 self._cluster_view.hand_over(group.name, Placement())
 
+    def _begin_handover(self, group: Group, successor: ServerId) -> None:
+        self._handovers.begin(group, successor)
+
     def _receive(self, message: PeerMessage, now: Nanos) -> None:
         if isinstance(message, GroupMessage):
             self._logs.hear(message)
@@ -267,7 +298,9 @@ class Node:
         elif isinstance(message, ServerStatus):
             self._roster.receive(message, now)
         elif isinstance(message, (LeaderQuery, LeaderReply)):
-            self._leader_queries.receive(message)
+            self._leader_queries.receive(message, now)
+        elif isinstance(message, HandoverNotice):
+            self._handovers.receive(message)
         else:
             self._hear(message)
 
@@ -294,6 +327,16 @@ class Node:
         if meta is not None and meta.raft.found(members, now):
             meta.touch()
 
+    def _finish_turn(self, effects: list[NodeEffect], now: Nanos) -> None:
+        """Do all work that the event has caused, including the steps of handovers."""
+        self._run_until_idle(effects)
+        while self._handovers.is_active and self._handovers.advance(now):
+            self._run_until_idle(effects)
+        if self._lagging:
+            lagging, self._lagging = self._lagging, []
+            for group in lagging:  # resume in the next call to ``step``, which is due immediately
+                group.touch()
+
     def _run_until_idle(self, effects: list[NodeEffect]) -> None:
         """Run the broker and process the Raft groups until neither has any immediate work left."""
         logs = self._logs
@@ -306,10 +349,6 @@ class Node:
             self._report(effects)
             self._look_at_disk()
             self.broker.run_until_idle()
-        if self._lagging:
-            lagging, self._lagging = self._lagging, []
-            for group in lagging:  # resume in the next call to ``step``, which is due immediately
-                group.touch()
 
     def _look_at_disk(self) -> None:
         """Shut down JetStream on this server if a disk write has failed. Other servers take over (CLU-REC-006)."""
@@ -375,7 +414,8 @@ class Node:
         host = None if self.broker.jetstream is None else self.broker.jetstream.host_of(group.name)
         if host is not None and host.replica.revision != group.revision:
             return
-        before, group.progress = group.progress, reshape(group.raft, group.wanted, self._logs.now)
+        before, hand_over = group.progress, partial(self._begin_handover, group)
+        group.progress = reshape(group.raft, group.wanted, self._logs.now, hand_over=hand_over)
         if group.progress.stage is Stage.META and (before is None or before.stage is not Stage.META):
             self._on_members_final.append(
                 GroupMembersFinal(self.cluster.me, group.name, group.revision, group.raft.term)

@@ -10,6 +10,7 @@ from refjs.cluster.messages import (
     GroupAbandoned,
     GroupMembersFinal,
     GroupMessage,
+    HandoverNotice,
     InterestHeartbeat,
     InterestRequest,
     InterestSnapshot,
@@ -69,6 +70,7 @@ def of_peer(message: PeerMessage) -> Frame:
             | LeaderReply()
             | GroupMembersFinal()
             | GroupAbandoned()
+            | HandoverNotice()
         ):
             return Frame("gossip", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", type(message).__name__).lower())
         case _:

@@ -17,6 +17,9 @@ from refjs.cluster.messages import (
     GroupAbandoned,
     GroupMembersFinal,
     GroupMessage,
+    HandoverNotice,
+    HandoverScope,
+    HandoverStage,
     InterestHeartbeat,
     InterestRequest,
     InterestSnapshot,
@@ -74,6 +77,7 @@ statuses = st.builds(
     leader=servers,
     asleep=st.lists(names, max_size=3),
 )
+scopes = st.builds(HandoverScope, names, st.lists(subjects, max_size=2), st.lists(subjects, max_size=3))
 replies = st.builds(VoteReply, servers, servers, numbers, st.booleans(), st.booleans(), st.booleans())
 messages: st.SearchStrategy[PeerMessage] = st.one_of(
     routed(),
@@ -87,6 +91,7 @@ messages: st.SearchStrategy[PeerMessage] = st.one_of(
     st.builds(LeaderReply, servers, numbers, st.lists(st.tuples(names, st.binary(max_size=8)), max_size=3)),
     st.builds(GroupMembersFinal, servers, names, numbers, numbers),
     st.builds(GroupAbandoned, servers, names),
+    st.builds(HandoverNotice, servers, st.sampled_from(HandoverStage), names, scopes),
 )
 hellos = st.builds(
     Hello,
@@ -118,6 +123,8 @@ BY_SLOTS = (
     LeaderReply,
     GroupMembersFinal,
     GroupAbandoned,
+    HandoverNotice,
+    HandoverScope,
 )
 
 

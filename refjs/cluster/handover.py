@@ -1,0 +1,206 @@
+"""Transferring the leadership of a Raft group without losing a request (CLU-PUB-009).
+
+A leader that has begun a Raft leadership transfer serves nothing, and its successor serves only after the election. A
+request that arrived in between would get no response. A handover closes that gap:
+
+1. The leader sends ``PAUSE`` to every server. Each server delays its clients' messages for the group
+   (``cluster.paused_input``) and replies with ``PAUSED``.
+2. A route keeps its order, so the leader has received every earlier request once it has all replies. The leader
+   answers those requests and then starts the Raft leadership transfer.
+3. The next leader advertises its subscriptions and sends ``RESUME``. Each server then processes the delayed messages.
+
+A handover only delays messages before they are routed. It never copies or resends one, so the safety of a group does
+not depend on it. Each step has a timeout, after which the transfer proceeds and the servers resume.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final, final
+
+from refjs.broker.broker import Broker
+from refjs.cluster.events import SendPeer
+from refjs.cluster.group import Group
+from refjs.cluster.logs import META, ClusterLogs
+from refjs.cluster.messages import HandoverNotice, HandoverScope, HandoverStage
+from refjs.cluster.paused_input import PausedInput
+from refjs.cluster.roster import Roster
+from refjs.engine.timers import Timer
+from refjs.subject.grammar import is_valid_literal
+from refjs.types.capability import Capability
+from refjs.types.units import MILLISECOND, SECOND, Nanos, ServerId
+
+REPLY_TIMEOUT: Final[Nanos] = 250 * MILLISECOND
+"""How long a leader waits for the other servers to pause."""
+DRAIN_TIMEOUT: Final[Nanos] = 500 * MILLISECOND
+"""The time after which a leader starts the transfer even if it has not answered all requests."""
+PAUSE_TIMEOUT: Final[Nanos] = 2 * SECOND
+"""The longest pause, which covers ``DRAIN_TIMEOUT`` and a Raft leadership transfer that times out."""
+
+
+@final
+class _Departure:
+    """A handover of a group that this server still leads. ``awaited`` lists the servers that have not paused yet."""
+
+    def __init__(self, group: Group, successor: ServerId, awaited: list[ServerId], began: Nanos) -> None:
+        self.group = group
+        self.successor = successor
+        self.awaited = dict.fromkeys(awaited)
+        self.began = began
+
+
+@final
+class Handovers:
+    """One server's part in all handovers. Outgoing messages are appended to ``outgoing``.
+
+    ``advertise`` sends the pending changes of this server's subscriptions. ``is_querying`` returns whether an API
+    request is waiting for responses from stream leaders.
+    """
+
+    def __init__(
+        self,
+        broker: Broker,
+        logs: ClusterLogs,
+        roster: Roster,
+        outgoing: list[SendPeer],
+        *,
+        advertise: Callable[[Nanos], None],
+        is_querying: Callable[[], bool],
+    ) -> None:
+        self._broker = broker
+        self._logs = logs
+        self._roster = roster
+        self._outgoing = outgoing
+        self._advertise = advertise
+        self._is_querying = is_querying
+        self.input = PausedInput(broker)
+        self.is_active = False
+        """Whether input must pass through ``input``, and ``advance`` must be called after each event."""
+        self._departures: dict[str, _Departure] = {}
+        self._paused_until: dict[str, Nanos] = {}
+        self._has_resumed = False
+        self._timer = Timer(lambda _now: None)
+
+    def begin(self, group: Group, successor: ServerId) -> None:
+        """Hand ``group``, which this server leads, over to ``successor``.
+
+        If a server does not understand handovers, the Raft leadership transfer starts immediately.
+        """
+        now, others = self._logs.now, self._online()
+        scope = self._scope_of(group)
+        departure = self._departures.get(group.name)
+        if departure is not None:
+            departure.successor = successor
+        elif scope is not None and group.raft.leads() and self._all_understand(others):
+            self._departures[group.name] = _Departure(group, successor, others, now)
+            self._pause(group.name, scope)
+            self._send(others, HandoverNotice(self._roster.me, HandoverStage.PAUSE, group.name, scope))
+        else:
+            group.raft.transfer(successor, now)
+            group.touch()
+
+    def receive(self, notice: HandoverNotice) -> None:
+        """Handle another server's part of a handover."""
+        if notice.stage is HandoverStage.PAUSE:
+            self._pause(notice.group, notice.scope)
+            self._send([notice.sender], HandoverNotice(self._roster.me, HandoverStage.PAUSED, notice.group))
+        elif notice.stage is HandoverStage.RESUME:
+            self._resume(notice.group)
+        elif notice.group in self._departures:
+            self._departures[notice.group].awaited.pop(notice.sender, None)
+
+    def advance(self, now: Nanos) -> bool:
+        """Take the steps that have become possible. Return whether they created work for the broker or for Raft.
+
+        The broker and the Raft groups must be idle when this method is called.
+        """
+        has_work = self._start_transfers(now)
+        for name, until in list(self._paused_until.items()):
+            group = self._logs.groups.get(name)
+            if group is not None and group.raft.leads() and name not in self._departures:
+                self._announce_resume(name, now)
+            elif now >= until or self.input.is_full():
+                self._resume(name)
+        if self._has_resumed:
+            self._has_resumed, has_work = False, True
+            self.input.release(now)
+        self.is_active = bool(self._paused_until or self._departures)
+        deadlines = [
+            each.began + (REPLY_TIMEOUT if each.awaited else DRAIN_TIMEOUT) for each in self._departures.values()
+        ]
+        self._logs.timers.set(self._timer, min([*deadlines, *self._paused_until.values()], default=None))
+        return has_work
+
+    def end_pauses(self, now: Nanos) -> None:
+        """Process all delayed input, because this server is about to stop."""
+        for name in list(self._paused_until):
+            self._resume(name)
+        self.input.release(now)
+
+    def _start_transfers(self, now: Nanos) -> bool:
+        """Start the Raft leadership transfer of each group that has no requests left. Return whether any started."""
+        has_started = False
+        for name, departure in list(self._departures.items()):
+            group = departure.group
+            if now >= departure.began + REPLY_TIMEOUT:
+                departure.awaited.clear()
+            is_paused = not any(self._roster.online(each, now) for each in departure.awaited)
+            if group.dropped:
+                del self._departures[name]
+                self._announce_resume(name, now)
+            elif not group.raft.leads():
+                del self._departures[name]
+            elif now >= departure.began + DRAIN_TIMEOUT or (is_paused and self._is_drained(group, now)):
+                del self._departures[name]
+                group.raft.transfer(departure.successor, now)
+                group.touch()
+                has_started = True
+        return has_started
+
+    def _is_drained(self, group: Group, now: Nanos) -> bool:
+        """Return whether this leader has answered every request that it has received for ``group``.
+
+        Incremental work, such as a large purge, is due again one nanosecond after each of its steps.
+        """
+        if group.raft.state.applied < group.raft.last_index:
+            return False
+        return not self._is_querying() if group.name == META else self._broker.engine.timers.soonest() > now + 1
+
+    def _scope_of(self, group: Group) -> HandoverScope | None:
+        """Return the messages that ``group`` serves, or None if this server does not serve the group's stream."""
+        if group.name == META:
+            return HandoverScope("", [], [])
+        host = None if self._broker.jetstream is None else self._broker.jetstream.host_of(group.name)
+        if host is None:
+            return None
+        config = host.replica.stream.config
+        names = [config.name]
+        if config.mirror is not None and config.mirror_direct and config.mirror.name != config.name:
+            names.append(config.mirror.name)  # The mirror also serves direct gets for its origin.
+        literal = [name.encode() for name in names if is_valid_literal(name.encode())]
+        return HandoverScope(host.account.name, literal, [subject.encode() for subject in config.subjects])
+
+    def _pause(self, group: str, scope: HandoverScope) -> None:
+        self._paused_until[group] = self._logs.now + PAUSE_TIMEOUT
+        self.input.pause(group, scope)
+        self.is_active = True
+
+    def _resume(self, group: str) -> None:
+        if self._paused_until.pop(group, None) is not None:
+            self.input.resume(group)
+            self._has_resumed = True
+
+    def _announce_resume(self, group: str, now: Nanos) -> None:
+        self._advertise(now)  # The other servers must know this leader's subscriptions before they resume.
+        others = [each for each in self._roster.others if self._all_understand([each])]
+        self._send(others, HandoverNotice(self._roster.me, HandoverStage.RESUME, group))
+        self._resume(group)
+
+    def _online(self) -> list[ServerId]:
+        return [each for each in self._roster.others if self._roster.online(each, self._logs.now)]
+
+    def _all_understand(self, servers: list[ServerId]) -> bool:
+        return all(self._roster.understands(each, Capability.HANDOVER) for each in servers)
+
+    def _send(self, servers: list[ServerId], notice: HandoverNotice) -> None:
+        self._outgoing += [SendPeer(each, notice) for each in servers]
