@@ -7,6 +7,7 @@ import json
 import pytest
 
 from refjs.cluster.events import PeersReceived, Retiring
+from refjs.cluster.handover import PAUSE_TIMEOUT
 from refjs.cluster.messages import GroupMessage, PeerMessage
 from refjs.engine.router import RouteTo
 from refjs.raft.messages import AppendRejected
@@ -31,7 +32,7 @@ def net() -> ClusterNet:
 def hand_over_in_vain(net: ClusterNet, client: Client) -> None:
     """Let the stream's leader, whose followers hear nothing of it, be asked to hand over; return when it gave up."""
     assert client.api("STREAM.LEADER.STEPDOWN.S")["success"]
-    net.run(SECOND + TURN)
+    net.run(PAUSE_TIMEOUT + TURN)
 
 
 def pull(client: Client, batch: int) -> None:

@@ -37,7 +37,7 @@ def test_a_server_that_left_and_came_back_keeps_its_stream_through_a_restart() -
     scale(net, client, 3)
     while net.leader(STREAM) == first:
         client.api("STREAM.LEADER.STEPDOWN.S")
-        net.elect(STREAM)
+        net.run(SECOND)
     last = net.leader(STREAM)
     scale(net, client, 1)
     assert net.leader(STREAM) == last
