@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from refjs.jetstream.streams.stream_host import StreamHost
 
 _NOTEWORTHY = (
-    *("late_ack", "malformed_ack", "needless_ack", "nak_ignores_backoff", "redelivered", "terminated"),
+    *("fault", "late_ack", "malformed_ack", "needless_ack", "nak_ignores_backoff", "redelivered", "terminated"),
     *("acked_by_later_ack", "started_later", "consumer_reset", "request_failed"),
 )
 """The causes of past decisions that often surprise a user, most informative first."""

@@ -15,7 +15,7 @@ from refjs.types.units import Seq
 _CONSUMERS_MAX: Final = 20
 """The number of consumers whose view of a message is explained, unless the question names a consumer."""
 _CREATED: Final = ("file_stream_created", "memory_stream_created")
-_LOSSES: Final = ("rejected", "duplicate", "no_interest", "request_failed", "short_duration")
+_LOSSES: Final = ("fault", "rejected", "duplicate", "no_interest", "request_failed", "short_duration")
 
 
 def history_of(recorder: Recorder, account: str, stream: str) -> list[Decision]:

@@ -11,7 +11,7 @@ from refjs.explain.servers import StreamView
 from refjs.subject.grammar import collides, matches
 
 _REFUSALS: Final = (
-    *("protocol_error", "rejected", "duplicate", "no_interest", "request_failed", "not_found", "header_case"),
+    *("fault", "protocol_error", "rejected", "duplicate", "no_interest", "request_failed", "not_found", "header_case"),
     *("no_reply_subject", "pull_without_consumer", "api_without_responder", "wildcard_publish"),
 )
 

@@ -247,9 +247,9 @@ def _names_in(subject: bytes) -> tuple[str, str]:
     """Return the stream and the consumer that a JetStream API subject names. A missing name is an empty string."""
     if not subject.startswith(_API):
         return "", ""
-    kind, *rest = [*subject[len(_API) :].decode(errors="replace").split("."), "", "", "", ""]
-    names = rest[2:] if rest[0] in ("MSG", "DURABLE", "LEADER", "PEER") else rest[1:]
-    return names[0], names[1] if kind == "CONSUMER" else ""
+    tokens = subject[len(_API) :].decode(errors="replace").split(".") + [""] * 4
+    names = tokens[3:] if tokens[1] in ("MSG", "DURABLE", "LEADER", "PEER") else tokens[2:]
+    return names[0], names[1] if tokens[0] == "CONSUMER" else ""
 
 
 def _json_object(data: bytes) -> dict[str, object]:
