@@ -53,7 +53,7 @@ from refjs.types.config import (
     Retention,
     StreamConfig,
 )
-from refjs.types.profile import Profile
+from refjs.types.profile import DEFAULT, Profile
 from refjs.types.records import NEVER
 from refjs.types.time_text import format_duration
 from refjs.types.units import SECOND, Nanos
@@ -78,7 +78,7 @@ def with_defaults(
     """Return ``config`` with the defaults of the server and of ``stream`` filled in.
 
     In pedantic mode, return an error instead of silently correcting a value. For an update, ``known`` is the
-    configuration of the existing consumer. An update does not change whether the consumer is durable.
+    configuration of the existing consumer.
     """
     if pedantic:
         refused = _check_pedantic(config, stream)
@@ -86,12 +86,14 @@ def with_defaults(
             return refused
     filled = replace(config, name=config.name or config.durable_name, metadata=stored_metadata(config, profile))
     _fill_numbers(filled)
-    _fill_inactive_threshold(config, filled, stream, is_durable=_is_durable(config, known))
+    is_durable = _is_durable(config, None if profile.threshold_from_request else known)
+    _fill_inactive_threshold(filled, stream, is_durable=is_durable)
     _fill_acknowledgement(filled, stream)
     fill_priority(filled)
     if filled.ack_policy is AckPolicy.FLOW_CONTROL and not pedantic:
         filled.flow_control = True
-        filled.idle_heartbeat = FLOW_HEARTBEAT_NS
+        if not (filled.idle_heartbeat and profile.chooses_flow_heartbeat):
+            filled.idle_heartbeat = FLOW_HEARTBEAT_NS
     return filled
 
 
@@ -105,7 +107,7 @@ def replicas_of(config: ConsumerConfig, stream: StreamConfig) -> int:
     return config.num_replicas or (stream.num_replicas if inherits else 1)
 
 
-def check(config: ConsumerConfig, stream: StreamConfig) -> ApiError | None:
+def check(config: ConsumerConfig, stream: StreamConfig, profile: Profile = DEFAULT) -> ApiError | None:
     """Return the first validation error in a consumer configuration, or None (CON-CFG-032).
 
     The caller must first fill in the consumer's defaults with ``with_defaults``.
@@ -113,7 +115,7 @@ def check(config: ConsumerConfig, stream: StreamConfig) -> ApiError | None:
     return (
         _check_names(config)
         or _check_replicas(config, stream)
-        or check_ack_and_backoff(config)
+        or check_ack_and_backoff(config, profile)
         or _check_description(config)
         or check_delivery(config, stream)
         or _check_stream_limits(config, stream)
@@ -138,19 +140,24 @@ def check_new(config: ConsumerConfig, stream: StreamConfig, others: list[list[st
         return CONSUMER_WQ_REQUIRES_EXPLICIT_ACK
     if config.deliver_policy is not DeliverPolicy.ALL:
         return CONSUMER_WQ_CONSUMER_NOT_DELIVER_ALL
-    if others and not filters_of(config):
-        return CONSUMER_WQ_MULTIPLE_UNFILTERED
-    return check_unique(config, stream, others)
+    return _check_overlap(config, others, needs_filter=True)
 
 
-def check_unique(config: ConsumerConfig, stream: StreamConfig, others: list[list[str]]) -> ApiError | None:
-    """Return an error if a consumer's filters overlap those of another consumer of a work queue (STR-RET-002).
+def check_unique(
+    config: ConsumerConfig, stream: StreamConfig, others: list[list[str]], profile: Profile = DEFAULT
+) -> ApiError | None:
+    """Return an error if an updated consumer overlaps another consumer of a work queue (STR-RET-002).
 
-    When a consumer is updated, overlapping filters are reported before changes to immutable fields. A consumer without
-    filters passes the overlap check, so an update can remove all of a consumer's filters.
+    An overlap is reported before changes to immutable fields.
     """
     if stream.retention is not Retention.WORK_QUEUE or is_for_servers(config):
         return None
+    return _check_overlap(config, others, needs_filter=profile.keeps_work_queue_filter)
+
+
+def _check_overlap(config: ConsumerConfig, others: list[list[str]], *, needs_filter: bool) -> ApiError | None:
+    if needs_filter and others and not filters_of(config):
+        return CONSUMER_WQ_MULTIPLE_UNFILTERED
     filters = [one.encode() for one in filters_of(config)]
     theirs = [two for other in others for two in [name.encode() for name in other] or [ANY_REST]]
     collide = any(collides(one, two) for one in filters for two in theirs)
@@ -258,13 +265,11 @@ def _is_durable(config: ConsumerConfig, known: ConsumerConfig | None) -> bool:
     return bool(config.durable_name) if known is None else bool(known.durable_name) or not known.inactive_threshold
 
 
-def _fill_inactive_threshold(
-    asked: ConsumerConfig, config: ConsumerConfig, stream: StreamConfig, *, is_durable: bool
-) -> None:
+def _fill_inactive_threshold(config: ConsumerConfig, stream: StreamConfig, *, is_durable: bool) -> None:
     """Default ``inactive_threshold`` to the stream's limit, or else to 5 s for an ephemeral consumer (CON-CFG-022)."""
     if config.inactive_threshold == 0:
         config.inactive_threshold = stream.consumer_limits.inactive_threshold
-    if asked.inactive_threshold == config.inactive_threshold == 0 and not is_durable:
+    if config.inactive_threshold == 0 and not is_durable:
         config.inactive_threshold = INACTIVE_THRESHOLD_DEFAULT_NS
 
 

@@ -53,11 +53,13 @@ from refjs.subject.grammar import (
 from refjs.subject.interest import Interest
 from refjs.types.config import AckPolicy, ConsumerConfig, DeliverPolicy, PriorityPolicy, Retention, StreamConfig
 from refjs.types.digits import read_u64
+from refjs.types.profile import Profile
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 
 SHORTEST_HEARTBEAT_NS: Final[Nanos] = 100 * MILLISECOND
 FLOW_HEARTBEAT_NS: Final[Nanos] = SECOND
-"""The heartbeat interval of every consumer whose ack policy is ``flow_control`` (CON-CFG-030)."""
+"""The default and shortest heartbeat interval for the ack policy ``flow_control`` (CON-CFG-030)."""
+_LONGEST_FLOW_HEARTBEAT_NS: Final[Nanos] = 60 * SECOND
 
 _I64_LIMIT: Final = 1 << 63
 PINNED_DEFAULT_NS: Final[Nanos] = 120 * SECOND
@@ -66,27 +68,29 @@ GROUP_SIZE_MAX: Final = 16
 _IN_GROUP: Final = ascii_letters + digits + "-_/="
 
 
-def check_ack_and_backoff(config: ConsumerConfig) -> ApiError | None:
+def check_ack_and_backoff(config: ConsumerConfig, profile: Profile) -> ApiError | None:
     """Validate ``ack_wait`` and ``backoff`` (CON-CFG-007, CON-CFG-009)."""
     if any(wait < 0 for wait in config.backoff):
         return CONSUMER_BACK_OFF_NEGATIVE
     if config.ack_wait < 0:
         return CONSUMER_ACK_WAIT_NEGATIVE
-    refused = _check_flow_acks(config) if config.ack_policy is AckPolicy.FLOW_CONTROL else None
+    refused = _check_flow_acks(config, profile) if config.ack_policy is AckPolicy.FLOW_CONTROL else None
     if refused is not None:
         return refused
     too_few = config.max_deliver != -1 and len(config.backoff) > config.max_deliver
     return CONSUMER_MAX_DELIVER_BACKOFF if too_few else None
 
 
-def _check_flow_acks(config: ConsumerConfig) -> ApiError | None:
+def _check_flow_acks(config: ConsumerConfig, profile: Profile) -> ApiError | None:
     """Check the settings that the ack policy ``flow_control`` requires (CON-CFG-030)."""
     if not config.deliver_subject:
         return CONSUMER_ACK_FC_REQUIRES_PUSH
     if not config.flow_control:
         return CONSUMER_ACK_FC_REQUIRES_FC
-    if config.idle_heartbeat != FLOW_HEARTBEAT_NS:
-        return STREAM_INVALID_CONFIG.filled("flow control ack policy heartbeat needs to be 1s")
+    longest = _LONGEST_FLOW_HEARTBEAT_NS if profile.chooses_flow_heartbeat else FLOW_HEARTBEAT_NS
+    if not FLOW_HEARTBEAT_NS <= config.idle_heartbeat <= longest:
+        allowed = "between 1s and 1m0s" if profile.chooses_flow_heartbeat else "1s"
+        return STREAM_INVALID_CONFIG.filled(f"flow control ack policy heartbeat needs to be {allowed}")
     if config.max_ack_pending <= 0:
         return CONSUMER_ACK_FC_REQUIRES_MAX_ACK_PENDING
     if config.ack_wait or config.backoff:

@@ -59,12 +59,14 @@ class Delivery:
 class Applied:
     """The messages that were delivered, were acknowledged or reached ``max_deliver`` when a log entry was applied."""
 
-    __slots__ = ("deliveries", "exhausted", "removed")
+    __slots__ = ("at_limit", "deliveries", "exhausted", "removed")
 
     def __init__(self) -> None:
         self.deliveries: list[Delivery] = []
         self.removed: list[Seq] = []
         self.exhausted: list[Seq] = []
+        self.at_limit: list[Seq] | None = None
+        """The messages whose last allowed delivery timed out and that are still pending (CON-ACK-013)."""
 
 
 @final
@@ -323,13 +325,17 @@ class Consumer:
     def _pass_time(self, entry: AdvanceTime, applied: Applied) -> None:
         self.timestamp = max(self.timestamp, entry.timestamp)
         limit = self.config.max_deliver
+        at_limit: list[Seq] = []
+        applied.at_limit = at_limit
         for seq in self.pending.expired(entry.timestamp):
-            # A message that was redelivered exactly up to ``max_deliver`` is requeued here, and the consumer gives up
-            # on the message only when it next tries to deliver it (CON-ACK-013).
+            # A message that was redelivered exactly up to ``max_deliver`` is requeued here. The leader's profile
+            # decides when it proposes ``ExhaustDeliveries``, so that all replicas apply this entry alike (CON-ACK-013).
             if limit == 1 or 0 < limit < self.deliveries.get(seq, 1):
                 self._give_up(seq, entry.timestamp, applied)
             else:
                 self.pending.queue(seq)
+                if self.is_exhausted(seq):
+                    at_limit.append(seq)
 
     def _give_up(self, seq: Seq, timestamp: Nanos, applied: Applied) -> None:
         """Stop waiting for the ack of a message that has reached ``max_deliver`` (CON-ACK-012).

@@ -168,8 +168,8 @@ class Consumer:
         """Return the stream sequence to deliver next, or None. Call this method only if a pull request is waiting.
 
         Redeliveries come before new messages (CON-DLV-006), and ``max_ack_pending`` does not block redeliveries
-        (CON-DLV-007). The server detects that a message has reached ``max_deliver`` when it tries to deliver the
-        message again (CON-ACK-013).
+        (CON-DLV-007). If the last allowed delivery of a message was nakked, the server detects that the message has
+        reached ``max_deliver`` when it tries to deliver the message again (CON-ACK-013).
         """
         while self.redelivery_queue:
             seq = self.redelivery_queue[0]
@@ -313,13 +313,10 @@ class Consumer:
     def expire_ack_waits(self, now: int) -> None:
         """Queue for redelivery each message whose ack wait has ended (CON-ACK-010).
 
-        A message that has reached ``max_deliver`` is normally queued too, and ``next_to_deliver`` later abandons it.
-        This method abandons a message immediately only if ``max_deliver`` is 1 or was lowered below the message's
-        delivery count (CON-ACK-013).
+        A message that has reached ``max_deliver`` is abandoned instead (CON-ACK-013).
         """
-        limit = self.config.max_deliver
         for seq in sorted(seq for seq, deadline in self.timers().items() if deadline <= now):
-            if limit == 1 or 0 < limit < self.ack_pending[seq].num_delivered:
+            if 0 < self.config.max_deliver <= self.ack_pending[seq].num_delivered:
                 self.exhaust(seq)
             else:
                 self.redelivery_queue.append(seq)

@@ -26,7 +26,7 @@ _ANGLE: Final = 62
 _JETSTREAM: Final = b"$JS"
 _API: Final = b"API"
 _SERVICES: Final = (_API, b"ACK", b"FC", b"SNAPSHOT", b"EVENT")
-_ROUTED: Final = (b"_R_", b"_GR_")
+_ROUTED: Final = (b"_R_", b"_GR_", b"$GR")
 
 _BLANKS: Final = (b" ", b"\t", b"\r", b"\n", b"\f")
 

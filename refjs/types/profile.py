@@ -81,6 +81,16 @@ class Profile:
     """The release can back up memory streams (STR-SNAP-003)."""
     shows_leader_since: bool
     """Cluster info shows when the leader was elected and which account carries Raft traffic (CLU-INF-001)."""
+    chooses_flow_heartbeat: bool
+    """A consumer with the ack policy ``flow_control`` keeps the heartbeat that it requests (CON-CFG-030)."""
+    threshold_from_request: bool
+    """The default ``inactive_threshold`` depends only on the request, not on an existing consumer (CON-CFG-022)."""
+    keeps_work_queue_filter: bool
+    """An update cannot remove the filter of a work queue consumer while another consumer exists (STR-RET-002)."""
+    exhausts_on_timeout: bool
+    """A message reaches ``max_deliver`` when its last ack wait ends, without a further pull request (CON-ACK-013)."""
+    strict_jwts: bool
+    """The server refuses outdated, deleted and untrusted account JWTs, and an expired operator JWT (CFG-TOP-008)."""
 
     def refuses_api_level(self, demanded: bytes) -> bool:
         """Return whether this release rejects a request that requires the API level ``demanded`` (STR-API-011)."""
@@ -96,7 +106,7 @@ RELEASES: Final[tuple[str, ...]] = (
     *(f"2.11.{patch}" for patch in range(12)),
     *(f"2.12.{patch}" for patch in range(9)),
     *(f"2.14.{patch}" for patch in range(7)),
-    *(f"2.15.{patch}" for patch in range(4)),
+    *(f"2.15.{patch}" for patch in range(5)),
 )
 """The nats-server releases whose behaviour was measured, oldest first."""
 
@@ -168,6 +178,11 @@ def profile(release: str) -> Profile:
         refuses_stream_source=version >= (2, 15, 0),
         backs_up_memory=version >= (2, 15, 0),
         shows_leader_since=version >= (2, 12, 0),
+        chooses_flow_heartbeat=version >= (2, 15, 4),
+        threshold_from_request=version >= (2, 15, 4),
+        keeps_work_queue_filter=version >= (2, 15, 4),
+        strict_jwts=version >= (2, 15, 4),
+        exhausts_on_timeout=version >= (2, 15, 4),
     )
 
 
@@ -180,5 +195,5 @@ def _api_level(version: Version) -> int:
     return next((level for since, level in levels if version >= since), 0)
 
 
-DEFAULT: Final = profile("2.15.3")
+DEFAULT: Final = profile("2.15.4")
 """The nats-server release that refjs advertises and emulates by default."""

@@ -8,6 +8,7 @@ A version that stores something in another way adds a folder, and a line to docs
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
 from typing import Final
 
@@ -49,7 +50,7 @@ def reopened(home: Path) -> Ask:
 def test_a_store_opens_whole(home: Path) -> None:
     """Clients are told the same of every stream, message and consumer; duplicates are known, and what is due comes."""
     ask = reopened(home)
-    written = (home / "told.json").read_text().replace('"_nats.ver":"2.15.1"', f'"_nats.ver":"{DEFAULT.release}"')
+    written = re.sub(r'"_nats.ver":"[^"]+"', f'"_nats.ver":"{DEFAULT.release}"', (home / "told.json").read_text())
     assert told(ask) == json.loads(written)
 
     again = ask("orders.1", b"", headers.build(b"", [(b"Nats-Msg-Id", b"order-39")]))

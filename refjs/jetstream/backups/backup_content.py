@@ -191,7 +191,7 @@ class BackupReader:
         if not rules.may_have_replicas(backup.config, self._config):
             backup.config.num_replicas = 0
         config = rules.with_defaults(backup.config, self._config, self._profile, pedantic=False)
-        refused = config if isinstance(config, ApiError) else rules.check(config, self._config)
+        refused = config if isinstance(config, ApiError) else rules.check(config, self._config, self._profile)
         if refused is not None:
             raise CorruptData(f"consumer {name}: {refused.text}")
         assert not isinstance(config, ApiError), "an invalid consumer configuration must have raised CorruptData"

@@ -136,7 +136,6 @@ class Restore:
             text = f"restore for stream {self._label} requires reply subject for each chunk"
             self._engine.log(Level.WARN, text)
             self._give_up(self._engine.now)
-            self._report_end(done=False)
         elif body:
             self._received += len(body)
             self._replies.append(reply)
@@ -199,9 +198,10 @@ class Restore:
         self._engine.router.post(self._account, reply, b"", 0, text)
 
     def _give_up(self, _now: Nanos) -> None:
-        """Abort the restore and discard the partially restored stream."""
+        """Abort the restore, discard the partially restored stream and publish the advisory."""
         self.close()
         self._restore_target.drop(lambda: None)
+        self._report_end(done=False)
 
     def _report_end(self, *, done: bool) -> None:
         took = format_duration(self._engine.now - self._started)

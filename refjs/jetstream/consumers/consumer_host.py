@@ -473,6 +473,9 @@ class ConsumerHost(Worker):
             self.group.advisories.max_deliver(self.name, seq, self.consumer.deliveries[seq])
         if isinstance(entry, AdvanceTime):
             self._time_passes = False
+            if outcome.at_limit and self.engine.profile.exhausts_on_timeout:
+                for seq in outcome.at_limit:
+                    self._propose(ExhaustDeliveries(seq, self.group.timestamp()))
         elif isinstance(entry, Reset):
             self.service.scanned = 0
             self._searches = True

@@ -98,7 +98,7 @@ def our_consumer(
     if known is not None:
         sourcing.keep_start(request.config, known)
     config = consumer_config.with_defaults(request.config, stream, followed(), pedantic=request.pedantic)
-    return config if isinstance(config, ApiError) else consumer_config.check(config, stream) or config
+    return config if isinstance(config, ApiError) else consumer_config.check(config, stream, followed()) or config
 
 
 def create_stream(server: Requester, fields: Fields) -> Outcome:
@@ -303,7 +303,7 @@ def test_consumers_of_a_work_queue(
     ours = our_consumer(json.dumps(body).encode(), stream, ["CREATE", "A", name])
     beside = [consumer_config.filters_of(config) for other, config in known.items() if other != name]
     if isinstance(ours, ConsumerConfig) and name in known:
-        refused = consumer_config.check_unique(ours, stream, beside)
+        refused = consumer_config.check_unique(ours, stream, beside, followed())
         ours = refused or consumer_config.check_update(known[name], ours) or ours
     elif isinstance(ours, ConsumerConfig):
         ours = consumer_config.check_new(ours, stream, beside) or ours

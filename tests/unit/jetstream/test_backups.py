@@ -101,7 +101,7 @@ def _start_restore(client: VirtualClient, name: str = "S") -> bytes:
 
 @pytest.mark.req("STR-RST-002", "EVT-ADV-011")
 def test_a_restore_waits_five_seconds_for_each_chunk() -> None:
-    """A restore whose next chunk does not come in time is forgotten, and so is one whose chunk wants no answer."""
+    """A restore ends with an advisory if its next chunk is late or has no reply subject."""
     server = VirtualServer()
     client = connect(server)
     target = _start_restore(client)
@@ -109,11 +109,13 @@ def test_a_restore_waits_five_seconds_for_each_chunk() -> None:
         server.advance(5 * SECOND - MILLISECOND)
         client.send(wire.pub(target, BACKUP[:100], b"answer"))
         assert len(received(client)) == 1
+    client.send(wire.sub(b"$JS.EVENT.ADVISORY.STREAM.RESTORE_COMPLETE.S", b"3"))
     server.advance(5 * SECOND)
+    (advisory,) = received(client)
+    assert json.loads(advisory.payload)["bytes"] == 200
     client.send(wire.pub(target, BACKUP[100:], b"answer"))
     assert received(client) == []
 
-    client.send(wire.sub(b"$JS.EVENT.ADVISORY.STREAM.RESTORE_COMPLETE.S", b"3"))
     client.send(wire.pub(_start_restore(client), BACKUP))
     (advisory,) = received(client)
     assert json.loads(advisory.payload)["bytes"] == 0

@@ -11,6 +11,7 @@ import pytest
 from refjs.engine.events import DeadlineReached, Stopping
 from refjs.engine.options import BrokerOptions
 from refjs.testing.virtual import VirtualClient, VirtualServer
+from refjs.types.profile import profile
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 from refjs.wire import client as wire
 from tests.support.virtual_api import ask, connect, received
@@ -150,7 +151,7 @@ def test_a_subscriber_may_come_back_within_the_threshold(listens: int) -> None:
 @pytest.mark.req("CON-ACK-013", "CON-PUL-013")
 def test_nothing_is_given_up_for_who_left() -> None:
     """Once another request has ended, one whose inbox is gone does not let the last delivery be the last word."""
-    server = VirtualServer()
+    server = VirtualServer(BrokerOptions(profile=profile("2.15.3")))
     user = User(server)
     user.client.send(wire.sub(b"$JS.EVENT.ADVISORY.CONSUMER.MAX_DELIVERIES.>", b"3") + wire.sub(b"gone", b"4"))
     user.create("memory", max_deliver=2, ack_wait=4 * SECOND)
@@ -367,8 +368,8 @@ def test_a_request_waits_for_acks_though_not_for_messages(expires: dict[str, int
 
 @pytest.mark.req("CON-CFG-022")
 def test_an_update_makes_no_consumer_ephemeral() -> None:
-    """A durable that is updated without its durable name gets no threshold, neither then nor later."""
-    user = User(VirtualServer())
+    """Up to 2.15.3, a durable consumer that is updated without its durable name gets no threshold."""
+    user = User(VirtualServer(BrokerOptions(profile=profile("2.15.3"))))
     assert b"inactive_threshold" not in user.create(durable_name="C")
     for durable in ({}, {}, {"durable_name": "C"}):
         assert b"inactive_threshold" not in user.create(**durable)

@@ -31,7 +31,7 @@ def test_a_harness_finds_nats_server(tmp_path: Path) -> None:
     assert install(tmp_path, path=path).stdout == f"{tmp_path}/nats-server now runs refjs\n"
     environment = {**os.environ, "PATH": path, "PYTHONPATH": str(ROOT)}
     version = subprocess.run(["nats-server", "--version"], capture_output=True, text=True, check=True, env=environment)
-    assert version.stdout == "nats-server: v2.15.3\n"
+    assert version.stdout == "nats-server: v2.15.4\n"
     arguments = ["nats-server", "-a", "127.0.0.1", "-p", "-1", "--ports_file_dir", str(tmp_path)]
     with subprocess.Popen(arguments, env=environment, stderr=subprocess.DEVNULL) as server:
         ports = tmp_path / f"nats-server_{server.pid}.ports"

@@ -16,13 +16,13 @@ def test_each_release_has_a_profile(release: str) -> None:
 def test_the_default_is_the_newest() -> None:
     """Unless told otherwise refjs behaves like the newest release that was measured."""
     assert profile(RELEASES[-1]) == DEFAULT
-    assert DEFAULT.release == "2.15.3"
+    assert DEFAULT.release == "2.15.4"
 
 
 @pytest.mark.parametrize("release", ["", "2.15", "2.13.0", "2.9.10", "2.15.99", "v2.15.1", "2.15.1 "])
 def test_an_unknown_release_is_refused_in_one_sentence(release: str) -> None:
     """A name that is no measured release is refused, and the refusal says which are known."""
-    with pytest.raises(ValueError, match=r"known are 2\.10\.25 to 2\.15\.3"):
+    with pytest.raises(ValueError, match=r"known are 2\.10\.25 to 2\.15\.4"):
         profile(release)
 
 
