@@ -32,6 +32,7 @@ from refjs.replica.entries import CreateConsumer, ForConsumer
 from refjs.replica.outcomes import GroupOutcome
 from refjs.types.config import ConsumerConfig, Retention
 from refjs.types.plain import encode_config
+from refjs.types.profile import Profile
 
 _EPHEMERAL_NAME: Final = 8
 
@@ -122,21 +123,21 @@ class ConsumerApi:
         self, stream: StreamHost, name: str, config: ConsumerConfig, asked: ConsumerCreateRequest
     ) -> ApiError | None:
         """Return an error if the consumer cannot be created or updated (CON-API-004, CON-API-009, CON-API-010)."""
-        stream_config = stream.replica.stream.config
+        stream_config, profile = stream.replica.stream.config, self._engine.profile
         batch_max = self._streams.quota.request_batch_max
         if 0 < batch_max < config.max_batch:
             return table.CONSUMER_MAX_REQUEST_BATCH_EXCEEDED.filled(batch_max)
         limit = self._streams.quota.ack_pending_max
         if 0 < limit < config.max_ack_pending:
             return table.CONSUMER_MAX_PENDING_ACK_EXCESS.filled(limit)
-        error = rules.check(config, stream_config)
+        error = rules.check(config, stream_config, profile)
         if error is not None:
             return error
         known = stream.replica.consumers.get(name)
         if known is not None:  # Only a CONSUMER.PAUSE request can change ``pause_until`` (CON-CFG-027).
             config.pause_until = known.config.pause_until
             said = replace(asked.config, pause_until=config.pause_until)
-            config.metadata = rules.stored_metadata(said, self._engine.profile)
+            config.metadata = rules.stored_metadata(said, profile)
         others: list[list[str]] = []
         # Only a work queue stream restricts overlapping consumer filters.
         if stream_config.retention is Retention.WORK_QUEUE:
@@ -153,12 +154,12 @@ class ConsumerApi:
                 return table.MAXIMUM_CONSUMERS_LIMIT
             return rules.check_new(config, stream_config, others)
         if asked.action is Action.CREATE and (
-            not rules.is_same(known.config, config) or _leaves_threshold_out(asked.config)
+            not rules.is_same(known.config, config) or _leaves_threshold_out(asked.config, profile)
         ):
             return table.CONSUMER_ALREADY_EXISTS
         if known.config == config:
             return None
-        refused = rules.check_unique(config, stream_config, others) or rules.check_update(known.config, config)
+        refused = rules.check_unique(config, stream_config, others, profile) or rules.check_update(known.config, config)
         return refused or self._check_target(known.config, config)
 
     def _check_target(self, old: ConsumerConfig, new: ConsumerConfig) -> ApiError | None:
@@ -304,10 +305,10 @@ def _listed(stream: StreamHost) -> list[str]:
     return sorted(name for name, host in stream.consumers.items() if not host.consumer.config.direct)
 
 
-def _leaves_threshold_out(asked: ConsumerConfig) -> bool:
+def _leaves_threshold_out(asked: ConsumerConfig, profile: Profile) -> bool:
     """Return whether a request describes an ephemeral consumer without an inactive threshold.
 
-    If a create request has neither a durable name nor an inactive threshold, the server never treats the request as
+    Releases that set the default threshold after they compare configurations never treat such a create request as
     identical to an existing consumer (CON-API-009).
     """
-    return not asked.durable_name and not asked.inactive_threshold
+    return not profile.threshold_from_request and not asked.durable_name and asked.inactive_threshold <= 0

@@ -47,7 +47,7 @@ def test_the_default_inactive_threshold(release: str, after_update: int | None) 
 
 
 @pytest.mark.req("STR-RET-002")
-@pytest.mark.parametrize(("release", "outcome"), [("2.15.4", 10099)])
+@pytest.mark.parametrize(("release", "outcome"), [("2.15.3", None), ("2.15.4", 10099)])
 def test_removing_the_filter_of_a_work_queue_consumer(release: str, outcome: int | None) -> None:
     """Since 2.15.4, an update cannot remove a filter while the work queue has another consumer."""
     _, client = _serve(release, retention="workqueue")
