@@ -32,6 +32,8 @@ CORE: Final = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"
 TRANSLATED: Final = Path("build/mypyc")
 TRANSLATOR: Final = ["mypy[mypyc]>=2.4,<2.5", "msgspec", "simpy"]  # mypyc needs the last two's types
 WANTED: Final = os.environ.get("REFJS_CORE", "")
+OPT_LEVEL: Final = os.environ.get("MYPYC_OPT_LEVEL", "1")
+"""The C compiler's optimisation level.  Level 1 runs as fast as level 2, and builds in a fifth less time."""
 
 LINKED: Final = {"refjs.models": "models", "refjs.conform.spec": "docs/spec"}
 """The packages that are symbolic links in a clone, and the folders that they point to."""
@@ -139,7 +141,7 @@ def extensions() -> list[Extension]:
     options = [f"--config-file={ROOT / 'benchmarks/mypyc.ini'}", *modules]
     made = mypycify(
         options,
-        opt_level="1",  # runs as fast as level 2, and builds in a fifth less time
+        opt_level=OPT_LEVEL,
         debug_level="0",
         multi_file=True,
         separate=libraries(modules),

@@ -1,7 +1,7 @@
 """Installing refjs into new environments, bare and with each extra alone (``make package-check``).
 
 The wheel is built from this clone, through a source distribution.  Everything runs as on a bare machine
-(``tests.tools.newcomer``), except that building the wheel has gcc and installing from a URL has Git.  A subcommand must
+(``tests.tools.newcomer``), except that the wheel has a compiler and installing from a URL has Git.  A subcommand must
 work if its extra is installed.  Otherwise it must say in one sentence what to install.
 
 Each environment replaces the previous one in the same folder, so that Python and mypy can reuse their caches.
@@ -193,10 +193,15 @@ def repository(tmp_path_factory: pytest.TempPathFactory) -> Path:
 
 @pytest.fixture(scope="session")
 def wheel(repository: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The wheel with the compiled core, built from the source distribution."""
+    """The wheel with the compiled core, built from the source distribution.
+
+    ``make compiled`` tests an optimised build with the default compiler.  This build uses clang if it is installed, and
+    skips optimisation to save time.
+    """
     folder = tmp_path_factory.mktemp("dist")
-    toolchain = outside("gcc", "as", "ld")["PATH"]
-    uv("build", "--out-dir", str(folder), str(repository), REFJS_CORE="compiled", CC="gcc", PATH=toolchain)
+    compiler = "clang" if shutil.which("clang") else "gcc"
+    toolchain = {"CC": compiler, "PATH": outside(compiler, "as", "ld")["PATH"], "MYPYC_OPT_LEVEL": "0"}
+    uv("build", "--out-dir", str(folder), str(repository), REFJS_CORE="compiled", **toolchain)
     (built,) = folder.glob("*.whl")
     return built
 
