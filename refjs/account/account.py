@@ -29,10 +29,13 @@ _SHRINK_FACTOR: Final = 4
 class StreamLink:
     """A stream import, which forwards messages on the exporter's ``source`` subject to the ``importer`` account."""
 
-    __slots__ = ("_name", "_rng", "_transform", "importer", "pattern", "source")
+    __slots__ = ("_name", "_rng", "_transform", "allow_trace", "importer", "pattern", "source")
 
-    def __init__(self, importer: Account, source: Subject, transform: Transform | None) -> None:
+    def __init__(
+        self, importer: Account, source: Subject, transform: Transform | None, *, allow_trace: bool = False
+    ) -> None:
         self.importer = importer
+        self.allow_trace = allow_trace
         self.source = source
         self._transform = transform
         self._rng = Rng(0)  # Import transforms never use random numbers, so a fixed seed is enough.

@@ -95,8 +95,8 @@ class Route:
             if subscription.queue:
                 groups.setdefault(subscription.queue, []).append(subscription)
         self.groups = list(groups.values())
-        self.crosses = any(s.link is not None for s in subscriptions)
-        """Whether any receiver is reached through a leaf node connection."""
+        self.crosses = any(s.leaf_cluster is not None for s in subscriptions)
+        """Whether any receiver is reached through a leaf node connection of this server or of a cluster peer."""
         self.spreads = self.crosses or bool(groups) or any(s.peer for s in subscriptions)
         """Whether delivery must choose a queue group member or forward the message to another server or account."""
         self.cross_account: CrossAccountRoute | None = None

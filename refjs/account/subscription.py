@@ -8,7 +8,7 @@ from typing import TypeAlias, final
 
 from refjs.account.permissions import CompiledPermissions
 from refjs.types.message import Client, Message
-from refjs.types.units import Subject
+from refjs.types.units import ConnId, Subject
 
 Receiver: TypeAlias = Callable[[Message], bool]
 """The callback through which a built-in service receives a message.
@@ -20,12 +20,17 @@ The callback returns whether the service counts as a receiver of the message (PR
 class AccountLink(ABC):
     """A leaf node connection, which links a local account to an account on another server (LEAF-MSG-001)."""
 
-    @abstractmethod
-    def takes(self, subject: Subject, origin: AccountLink | None) -> bool:
-        """Return whether a message may be sent over this leaf node link.
+    def __init__(self, conn: ConnId, remote_name: str, *, to_hub: bool, traces: bool) -> None:
+        self.conn = conn
+        self.remote_name = remote_name
+        self.to_hub = to_hub
+        """Whether the remote server is the hub. Such a link serves only this server, not its cluster (LEAF-CLU-001)."""
+        self.traces = traces
+        """Whether the remote server supports message tracing."""
 
-        ``origin`` is the leaf node link on which the message arrived, or None if it did not come from a leaf node.
-        """
+    @abstractmethod
+    def permits(self, subject: Subject) -> bool:
+        """Return whether the link's permissions allow sending a message on ``subject``."""
 
     @abstractmethod
     def carry(self, message: Message, queues: list[bytes]) -> None:
@@ -42,6 +47,7 @@ class Subscription:
         "delivered",
         "head",
         "head_subject",
+        "leaf_cluster",
         "link",
         "local",
         "max_msgs",
@@ -50,6 +56,7 @@ class Subscription:
         "rights",
         "sid",
         "sink",
+        "stores",
         "subject",
         "weight",
     )
@@ -66,6 +73,7 @@ class Subscription:
         link: AccountLink | None = None,
         local: bool = False,
         defers: bool = False,
+        stores: bool = False,
     ) -> None:
         self.subject = subject
         self.queue = queue
@@ -74,6 +82,13 @@ class Subscription:
         self.sink = sink
         self.peer = peer
         self.link = link
+        self.leaf_cluster: str | None = None
+        """The cluster name of the leaf node or hub that has the subscribers, or None if they are in this cluster.
+
+        The leaf node connection is ``link``, or else it ends at the server ``peer``. The name can be empty.
+        """
+        self.stores = stores
+        """Whether the subscribing service is a stream. Other services do not receive trace-only messages."""
         self.weight = 1
         """The number of subscribers that this subscription stands for.
 
@@ -87,7 +102,7 @@ class Subscription:
         After a reload changes a user's permissions, deliveries to each of the user's subscriptions are filtered until
         that subscription has been rechecked.
         """
-        self.defers = defers
+        self.defers = defers or stores
         """Whether the subscribing service may delay messages to batch them into one log entry (see ``engine.router``).
         """
         self.max_msgs = 0

@@ -151,6 +151,7 @@ class Broker:
             connected=lambda connection: self.events.connected(connection),  # noqa: PLW0108
             disconnected=lambda connection: self.events.disconnected(connection),  # noqa: PLW0108
             decide=self._decide,
+            route_id=lambda name: next((each.number for each in self.source.process.routes() if each.name == name), 0),
         )
 
     @property

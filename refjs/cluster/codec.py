@@ -26,7 +26,7 @@ from refjs.cluster.messages import (
     PeerMessage,
     ServerStatus,
 )
-from refjs.engine.router import RouteTo
+from refjs.engine.router import RouteTo, TracedHop
 from refjs.raft import encoding
 from refjs.raft.messages import AppendEntries
 from refjs.raft.messages import Message as RaftMessage
@@ -47,6 +47,11 @@ _LEADER_REPLY: Final = 9
 _MEMBERS_FINAL: Final = 10
 _ABANDONED: Final = 11
 _HANDOVER: Final = 12
+# The following forms require ``Capability.MESSAGE_ORIGIN``.
+_ROUTE_FROM_LEAF: Final = 20
+_ROUTE_TRACED: Final = 21
+_UPDATE_WITH_LEAVES: Final = 22
+_SNAPSHOT_WITH_LEAVES: Final = 23
 
 
 @final
@@ -77,6 +82,8 @@ class LastTarget:
 def encode(message: PeerMessage, last_target: LastTarget | None = None) -> bytes:
     """Return the canonical encoding of ``message``. Reusing ``last_target`` across calls speeds up encoding."""
     if isinstance(message, RouteTo):
+        if message.leaf_cluster or message.traced is not None:
+            return _encode_with_origin(message, last_target or LastTarget())
         return _encode_routed(message, last_target or LastTarget())
     out = Writer()
     match message:
@@ -85,12 +92,13 @@ def encode(message: PeerMessage, last_target: LastTarget | None = None) -> bytes
             out.text(message.group)
             out.blob(encoding.encode(message.message))
         case InterestUpdate():
-            out.u64(_UPDATE)
+            with_leaves = _has_leaves(message.added)
+            out.u64(_UPDATE_WITH_LEAVES if with_leaves else _UPDATE)
             out.text(message.sender)
             out.u64(message.birth)
             out.u64(message.version)
-            _write_interest(out, message.added)
-            _write_interest(out, message.removed)
+            _write_interest(out, message.added, with_leaves=with_leaves)
+            _write_interest(out, message.removed, with_leaves=False)
         case InterestHeartbeat():
             out.u64(_INTEREST_HEARTBEAT)
             out.text(message.sender)
@@ -100,11 +108,12 @@ def encode(message: PeerMessage, last_target: LastTarget | None = None) -> bytes
             out.u64(_REQUEST)
             out.text(message.sender)
         case InterestSnapshot():
-            out.u64(_SNAPSHOT)
+            with_leaves = _has_leaves(message.interest)
+            out.u64(_SNAPSHOT_WITH_LEAVES if with_leaves else _SNAPSHOT)
             out.text(message.sender)
             out.u64(message.birth)
             out.u64(message.version)
-            _write_interest(out, message.interest)
+            _write_interest(out, message.interest, with_leaves=with_leaves)
         case ServerStatus() | LeaderQuery() | LeaderReply() | GroupMembersFinal() | GroupAbandoned():
             _write_of_servers(out, message)
         case HandoverNotice():
@@ -202,7 +211,7 @@ def parties(message: PeerMessage) -> tuple[str, str]:
     """Return the sender and the recipient of ``message``, with an empty string for a name that is not included."""
     match message:
         case RouteTo():
-            return "", message.peer
+            return "" if message.traced is None else message.traced.sender, message.peer
         case GroupMessage():
             return message.message.source, message.message.target
         case InterestUpdate() | InterestHeartbeat() | InterestRequest() | InterestSnapshot():
@@ -219,7 +228,7 @@ def strays(messages: list[PeerMessage], sender: str, receiver: str) -> str:
     Return an empty string if all messages are addressed correctly.
     """
     for message in messages:
-        if isinstance(message, RouteTo) and message.peer == receiver:
+        if isinstance(message, RouteTo) and message.peer == receiver and message.traced is None:
             continue
         source, target = parties(message)
         if source not in ("", sender) or target not in ("", receiver):
@@ -236,15 +245,26 @@ def _read(reader: Reader, last_target: LastTarget) -> PeerMessage:
         return _read_routed(reader, last_target)
     if tag == _GROUP:
         return GroupMessage(reader.text(), _without_gap(encoding.decode(reader.blob())))
-    if tag == _UPDATE:
+    if tag == _ROUTE_FROM_LEAF:
+        return _read_from_leaf(reader, last_target)
+    if tag == _ROUTE_TRACED:
+        return _read_traced(reader, last_target)
+    return _read_of_interest(tag, reader)
+
+
+def _read_of_interest(tag: int, reader: Reader) -> PeerMessage:
+    if tag in (_UPDATE, _UPDATE_WITH_LEAVES):
         sender, birth, version = ServerId(reader.text()), reader.u64(), reader.u64()
-        return InterestUpdate(sender, birth, version, _read_interest(reader), _read_interest(reader))
+        added = _read_interest(reader, with_leaves=tag == _UPDATE_WITH_LEAVES)
+        return InterestUpdate(sender, birth, version, added, _read_interest(reader, with_leaves=False))
     if tag == _INTEREST_HEARTBEAT:
         return InterestHeartbeat(ServerId(reader.text()), reader.u64(), reader.u64())
     if tag == _REQUEST:
         return InterestRequest(ServerId(reader.text()))
-    if tag == _SNAPSHOT:
-        return InterestSnapshot(ServerId(reader.text()), reader.u64(), reader.u64(), _read_interest(reader))
+    if tag in (_SNAPSHOT, _SNAPSHOT_WITH_LEAVES):
+        sender, birth, version = ServerId(reader.text()), reader.u64(), reader.u64()
+        interest = _read_interest(reader, with_leaves=tag == _SNAPSHOT_WITH_LEAVES)
+        return InterestSnapshot(sender, birth, version, interest)
     return _read_handover(reader) if tag == _HANDOVER else _read_of_servers(tag, reader)
 
 
@@ -317,24 +337,83 @@ def _read_routed(reader: Reader, last_target: LastTarget) -> RouteTo:
     return RouteTo(last_target.peer, last_target.account, published, queues)
 
 
-def _write_interest(out: Writer, interest: list[PeerInterest]) -> None:
+def _encode_with_origin(message: RouteTo, last_target: LastTarget) -> bytes:
+    """Encode a routed message that is traced or came from a leaf cluster. A prefix precedes the usual encoding."""
+    out = Writer()
+    if message.traced is None:
+        out.u64(_ROUTE_FROM_LEAF)
+        out.text(message.leaf_cluster)
+    else:
+        out.u64(_ROUTE_TRACED)
+        out.text(message.traced.sender)
+        out.blobs([encode(part) for part in message.traced.parts])
+    return out.done() + _encode_routed(message, last_target)
+
+
+def _read_after_prefix(reader: Reader, last_target: LastTarget) -> RouteTo:
+    if not (last_target.encoded and reader.skip(last_target.encoded)):
+        if reader.u64() != _ROUTE:
+            raise CorruptData("a routed message is missing")
+        last_target.turn(reader.text(), reader.text())
+    return _read_routed(reader, last_target)
+
+
+def _read_from_leaf(reader: Reader, last_target: LastTarget) -> RouteTo:
+    cluster = reader.text()
+    if not cluster:
+        raise CorruptData("a routed message names an empty leaf cluster")
+    routed = _read_after_prefix(reader, last_target)
+    routed.leaf_cluster = cluster
+    return routed
+
+
+def _read_traced(reader: Reader, last_target: LastTarget) -> RouteTo:
+    hop = TracedHop(reader.text(), [])
+    for data in reader.blobs():
+        part = Reader(data)
+        is_from_leaf = part.skip(varint(_ROUTE_FROM_LEAF))
+        hop.parts.append(
+            _read_from_leaf(part, LastTarget()) if is_from_leaf else _read_after_prefix(part, LastTarget())
+        )
+        part.end()
+    routed = _read_after_prefix(reader, last_target)
+    routed.traced = hop
+    return routed
+
+
+def _has_leaves(interest: list[PeerInterest]) -> bool:
+    return any(each.leaves for each in interest)
+
+
+def _write_interest(out: Writer, interest: list[PeerInterest], *, with_leaves: bool) -> None:
     out.u64(len(interest))
     for each in interest:
         out.text(each.account)
         out.blob(each.subject)
         out.blob(each.queue)
         out.u64(each.weight)
+        if with_leaves:
+            out.u64(len(each.leaves))
+            for cluster, weight in each.leaves:
+                out.text(cluster)
+                out.u64(weight)
 
 
-def _read_interest(reader: Reader) -> list[PeerInterest]:
+def _read_interest(reader: Reader, *, with_leaves: bool) -> list[PeerInterest]:
     interest: list[PeerInterest] = []
     for _ in range(reader.count()):
         each = PeerInterest(reader.text(), reader.blob(), reader.blob(), reader.u64())
+        if with_leaves:
+            each.leaves = tuple([(reader.text(), reader.u64()) for _ in range(reader.count())])
+            if len({cluster for cluster, weight in each.leaves if weight}) != len(each.leaves):
+                raise CorruptData("a subscription lists a leaf cluster twice or with a weight of zero")
         if not is_valid_pattern(each.subject):
             raise CorruptData("a subscription has an invalid subject")
-        if each.weight == 0:
+        if each.weight == 0 and not each.leaves:
             raise CorruptData("a subscription has a weight of zero")
         interest.append(each)
+    if with_leaves and not _has_leaves(interest):
+        raise CorruptData("a list of subscriptions with leaf clusters has none")
     return interest
 
 

@@ -4,6 +4,9 @@ A server sends each change to its subscriptions as a numbered update. A receiver
 interest snapshot. A periodic heartbeat reveals a lost final update and shows that the sender is alive. If a server is
 silent for too long, its interest is dropped, so that requests to its subscribers fail with "no responders" instead of
 timing out.
+
+A hub server also advertises the subscriptions of its leaf nodes, with the name of each leaf node's cluster. The other
+hub servers need that name to keep a leaf cluster's interest and messages from returning to it (LEAF-CLU-002).
 """
 
 from __future__ import annotations
@@ -22,6 +25,7 @@ from refjs.cluster.messages import (
     PeerMessage,
 )
 from refjs.engine.accounts import AccountWatcher
+from refjs.types.capability import ALL_CAPABILITIES, Capabilities, Capability
 from refjs.types.units import SECOND, Nanos, ServerId, Subject, next_beat
 
 HEARTBEAT_INTERVAL: Final[Nanos] = 2 * SECOND
@@ -36,7 +40,7 @@ Key: TypeAlias = tuple[str, Subject, bytes]
 class Peer:
     """The subscription interest of a remote server, as of the last update received from that server."""
 
-    __slots__ = ("asked_at", "birth", "heard", "known", "subscriptions", "version")
+    __slots__ = ("asked_at", "birth", "heard", "known", "reads_leaves", "subscriptions", "version")
 
     def __init__(self) -> None:
         self.known = False
@@ -44,7 +48,10 @@ class Peer:
         self.version = 0
         self.heard: Nanos = 0
         self.asked_at: Nanos = -HEARTBEAT_INTERVAL
-        self.subscriptions: dict[Key, Subscription] = {}
+        self.reads_leaves = True
+        """Whether the server understands which part of an interest belongs to leaf nodes."""
+        self.subscriptions: dict[Key, list[Subscription]] = {}
+        """For each interest, one subscription for the server's own subscribers and one for each leaf cluster."""
 
 
 @final
@@ -71,8 +78,9 @@ class ClusterInterest(AccountWatcher):
         self._observers: dict[str, _Observer] = {}
         self._version = 0
         self._counts: dict[Key, int] = {}
+        self._leaf_counts: dict[Key, dict[str, int]] = {}  # the part of each count that belongs to each leaf cluster
         self._changed: dict[Key, bool] = {}  # interest that was added (True) or removed (False) since the last update
-        self._weight_changed: dict[Key, None] = {}  # the queue groups whose size changed since the last update
+        self._weight_changed: dict[Key, None] = {}  # interest whose size or leaf clusters changed since then
         self._peers = {other: Peer() for other in others}
         self.heartbeat_at = next_beat(now, HEARTBEAT_INTERVAL)
         """The time at which the next interest heartbeat is due."""
@@ -84,7 +92,7 @@ class ClusterInterest(AccountWatcher):
 
     def forget_all(self) -> None:
         """Discard all subscriptions without notifying other servers, because this server has stopped."""
-        self._counts = {}
+        self._counts, self._leaf_counts = {}, {}
         self._peers = {}
         for account in self._accounts.values():
             account.forget_all()
@@ -100,7 +108,7 @@ class ClusterInterest(AccountWatcher):
         for peer in self._peers.values():
             for (name, _, _), theirs in peer.subscriptions.items():
                 if name == account.name:
-                    account.subscribe(theirs)
+                    account.subscribe_all(theirs)
 
     def account_changed(self, account: Account) -> None:
         """Do nothing, because a change to an account's configuration does not affect its interest."""
@@ -118,9 +126,11 @@ class ClusterInterest(AccountWatcher):
         """Adjust the number of local subscribers to a subject by ``delta``.
 
         Other servers are notified only when a subject gains its first subscriber or loses its last one. For a queue
-        group, other servers are notified of every change in the number of members.
+        group, other servers are notified of every change in the number of members. A hub's interest is not
+        advertised, because each server has its own connection to the hub (LEAF-CLU-001).
         """
-        if subscription.peer or subscription.local:
+        link = subscription.link
+        if subscription.peer or subscription.local or (link is not None and link.to_hub):
             return
         key = (account.name, subscription.subject, subscription.queue)
         count = self._counts.get(key, 0) + delta
@@ -131,8 +141,18 @@ class ClusterInterest(AccountWatcher):
         self.has_changed = True
         if (delta > 0 and count == delta) or (delta < 0 and count == 0):
             self._note(key, began=delta > 0)
-        elif subscription.queue:
+        if link is not None:
+            self._count_leaf(key, subscription.leaf_cluster or "", delta)
+        if subscription.queue or link is not None or (self._leaf_counts and key in self._leaf_counts):
             self._weight_changed[key] = None
+
+    def _count_leaf(self, key: Key, cluster: str, delta: int) -> None:
+        counts = self._leaf_counts.setdefault(key, {})
+        counts[cluster] = counts.get(cluster, 0) + delta
+        if not counts[cluster]:
+            del counts[cluster]
+        if not counts:
+            del self._leaf_counts[key]
 
     def _note(self, key: Key, *, began: bool) -> None:
         """Record that interest in a subject began or ended. Two opposite unsent changes cancel each other."""
@@ -155,25 +175,34 @@ class ClusterInterest(AccountWatcher):
             return
         changed, weight_changed = self._changed, self._weight_changed
         self._changed, self._weight_changed = {}, {}
+        advertised = changed | {key: True for key in weight_changed if key in self._counts}
+        if not advertised:
+            return
         self._version += 1
+        messages: dict[bool, PeerMessage] = {}
+        for other, peer in self._peers.items():
+            with_leaves = peer.reads_leaves and bool(self._leaf_counts)
+            if with_leaves not in messages:
+                messages[with_leaves] = self._changes(advertised, with_leaves=with_leaves)
+            self._advertised.append(SendPeer(other, messages[with_leaves]))
+
+    def _changes(self, advertised: dict[Key, bool], *, with_leaves: bool) -> PeerMessage:
         if self._version == 1:  # this is the first update since this server started
-            self._to_all(self._whole())
-        else:
-            advertised = changed | {key: True for key in weight_changed if key in self._counts}
-            added = [self._interest(key) for key, began in advertised.items() if began]
-            removed = [PeerInterest(*key) for key, began in advertised.items() if not began]
-            self._to_all(InterestUpdate(self._me, self._birth, self._version, added, removed))
+            return self._whole(with_leaves=with_leaves)
+        added = [self._interest(key, with_leaves=with_leaves) for key, began in advertised.items() if began]
+        removed = [PeerInterest(*key) for key, began in advertised.items() if not began]
+        return InterestUpdate(self._me, self._birth, self._version, added, removed)
 
     def _to_all(self, message: PeerMessage) -> None:
         self._advertised += [SendPeer(other, message) for other in self._peers]
 
-    def found(self, server: ServerId) -> None:
+    def found(self, server: ServerId, capabilities: Capabilities = ALL_CAPABILITIES) -> None:
         """Send a full interest snapshot to a newly reachable server.
 
         The interest snapshot must arrive before any request, so that the remote server can route the reply back to this
         server.
         """
-        self._peers.setdefault(server, Peer())
+        self._peers.setdefault(server, Peer()).reads_leaves = Capability.MESSAGE_ORIGIN in capabilities
         self._send_snapshot(server)
 
     def lost(self, server: ServerId) -> None:
@@ -208,15 +237,22 @@ class ClusterInterest(AccountWatcher):
         # Send pending changes before the snapshot. If a subscription in the snapshot were still pending, an unsubscribe
         # would cancel the pending change, and the remote server would never be notified.
         self._send_changes()
-        self._advertised.append(SendPeer(server, self._whole()))
+        self._advertised.append(SendPeer(server, self._whole(with_leaves=self._peers[server].reads_leaves)))
 
-    def _whole(self) -> InterestSnapshot:
-        return InterestSnapshot(self._me, self._birth, self._version, [self._interest(key) for key in self._counts])
+    def _whole(self, *, with_leaves: bool) -> InterestSnapshot:
+        interest = [self._interest(key, with_leaves=with_leaves) for key in self._counts]
+        return InterestSnapshot(self._me, self._birth, self._version, interest)
 
-    def _interest(self, key: Key) -> PeerInterest:
+    def _interest(self, key: Key, *, with_leaves: bool) -> PeerInterest:
         """Return the interest to advertise for ``key``. A queue group's interest includes its member count."""
         name, subject, queue = key
-        return PeerInterest(name, subject, queue, self._counts[key] if queue else 1)
+        count = self._counts[key]
+        counts = self._leaf_counts.get(key) if with_leaves and self._leaf_counts else None
+        if counts is None:
+            return PeerInterest(name, subject, queue, count if queue else 1)
+        own = count - sum(counts.values())
+        leaves = tuple([(cluster, weight if queue else 1) for cluster, weight in counts.items()])
+        return PeerInterest(name, subject, queue, own if queue else min(own, 1), leaves)
 
     def _update(self, sender: ServerId, peer: Peer, update: InterestUpdate, now: Nanos) -> None:
         same_life = peer.known and update.birth == peer.birth
@@ -259,23 +295,44 @@ class ClusterInterest(AccountWatcher):
             key = interest.key()
             known = peer.subscriptions.get(key)
             if known is None:
-                subscription = peer.subscriptions[key] = Subscription(interest.subject, interest.queue, peer=sender)
-                subscription.weight = interest.weight
-                new.setdefault(interest.account, []).append(subscription)
-            elif interest.account in self._accounts:
-                self._accounts[interest.account].set_weight(known, interest.weight)
+                peer.subscriptions[key] = subscriptions = _subscriptions_for(sender, interest)
+                new.setdefault(interest.account, []).extend(subscriptions)
             else:
-                known.weight = interest.weight
+                self._subscribe(new)  # ``wanted`` may list a key twice
+                peer.subscriptions[key] = self._revise(key[0], known, _subscriptions_for(sender, interest))
+        self._subscribe(new)
+
+    def _revise(self, name: str, known: list[Subscription], wanted: list[Subscription]) -> list[Subscription]:
+        """Change the subscriptions for one interest from ``known`` to ``wanted``, without a gap in the interest."""
+        account = self._accounts.get(name)
+        if account is None:
+            return wanted
+        old = {subscription.leaf_cluster: subscription for subscription in known}
+        for index, subscription in enumerate(wanted):
+            kept = old.pop(subscription.leaf_cluster, None)
+            if kept is None:
+                account.subscribe(subscription)
+            else:
+                account.set_weight(kept, subscription.weight)
+                wanted[index] = kept
+        for subscription in old.values():
+            account.unsubscribe(subscription)
+        return wanted
+
+    def _subscribe(self, new: dict[str, list[Subscription]]) -> None:
+        """Move the subscriptions in ``new`` into their accounts."""
         for name, subscriptions in new.items():
             account = self._accounts.get(name)
             if account is not None:
                 account.subscribe_all(subscriptions)
+        new.clear()
 
     def _remove(self, peer: Peer, key: Key) -> None:
-        subscription = peer.subscriptions.pop(key, None)
+        subscriptions = peer.subscriptions.pop(key, None)
         account = self._accounts.get(key[0])
-        if subscription is not None and account is not None:
-            account.unsubscribe(subscription)
+        if subscriptions is not None and account is not None:
+            for subscription in subscriptions:
+                account.unsubscribe(subscription)
 
     def _drop_silent(self, now: Nanos) -> None:
         for peer in self._peers.values():
@@ -285,13 +342,26 @@ class ClusterInterest(AccountWatcher):
     def _drop(self, peer: Peer) -> None:
         peer.known = False
         gone: dict[str, list[Subscription]] = {}
-        for (name, _, _), subscription in peer.subscriptions.items():
-            gone.setdefault(name, []).append(subscription)
+        for (name, _, _), theirs in peer.subscriptions.items():
+            gone.setdefault(name, []).extend(theirs)
         peer.subscriptions = {}
         for name, subscriptions in gone.items():
             account = self._accounts.get(name)
             if account is not None:
                 account.unsubscribe_all(subscriptions)
+
+
+def _subscriptions_for(sender: ServerId, interest: PeerInterest) -> list[Subscription]:
+    """Return the subscriptions that represent one interest of the server ``sender``."""
+    subscriptions: list[Subscription] = []
+    if interest.weight:
+        subscriptions.append(Subscription(interest.subject, interest.queue, peer=sender))
+        subscriptions[0].weight = interest.weight
+    for cluster, weight in interest.leaves:
+        subscription = Subscription(interest.subject, interest.queue, peer=sender)
+        subscription.weight, subscription.leaf_cluster = weight, cluster
+        subscriptions.append(subscription)
+    return subscriptions
 
 
 @final

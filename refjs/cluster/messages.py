@@ -23,11 +23,18 @@ class GroupMessage:
 
 @final
 class PeerInterest:
-    """A server's interest in one subject. For a queue group, ``weight`` is the number of members on that server."""
+    """A server's interest in one subject. For a queue group, ``weight`` is the number of members on that server.
 
-    __slots__ = ("account", "queue", "subject", "weight")
+    ``leaves`` has the name and the weight of each leaf cluster that subscribes through the server. ``weight`` excludes
+    these subscribers, and is 0 if there are no others.
+    """
 
-    def __init__(self, account: str, subject: Subject, queue: bytes, weight: int = 1) -> None:
+    __slots__ = ("account", "leaves", "queue", "subject", "weight")
+
+    def __init__(
+        self, account: str, subject: Subject, queue: bytes, weight: int = 1, leaves: tuple[tuple[str, int], ...] = ()
+    ) -> None:
+        self.leaves = leaves
         self.account = account
         self.subject = subject
         self.queue = queue

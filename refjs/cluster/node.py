@@ -56,6 +56,7 @@ from refjs.cluster.recovery.membership_manager import MembershipManager
 from refjs.cluster.recovery.quorum_override import QuorumOverride
 from refjs.cluster.recovery.single_replica_recovery import SingleReplicaRecovery
 from refjs.cluster.roster import Roster
+from refjs.engine import tracing
 from refjs.engine.events import (
     Announced,
     ConnectionClosed,
@@ -252,7 +253,7 @@ class Node:
         """Handle a peer becoming reachable or unreachable, the cluster's bootstrap, or this server's shutdown."""
         match event:
             case PeerFound():
-                self._interest.found(event.peer)  # the interest snapshot must precede all other messages
+                self._interest.found(event.peer, event.capabilities)  # the snapshot must precede all other messages
                 self._roster.found(event.peer, event.capabilities)
             case PeerLost():
                 self._lose(event.peer, now)
@@ -291,8 +292,10 @@ class Node:
             self._logs.hear(message)
         elif isinstance(message, RouteTo):
             account = self.broker.accounts.get(message.account)
-            if account is not None:
+            if account is not None and message.traced is None:
                 self.broker.engine.router.receive_routed(account, message)
+            elif account is not None and message.traced is not None:
+                tracing.receive(self.broker.engine, account, message, message.traced)
         elif isinstance(message, (InterestUpdate, InterestHeartbeat, InterestRequest, InterestSnapshot)):
             self._interest.receive(message, now)
         elif isinstance(message, ServerStatus):

@@ -66,6 +66,8 @@ class Hooks:
     """Called when a connection has closed. The connection's ``reason`` and ``stopped`` give the cause and time."""
     decide: Callable[[ConnId, Admitted | LoginRefused], None]
     """Receives the authentication result for a connection whose login was pending."""
+    route_id: Callable[[str], int]
+    """Returns the connection ID of the route to the named server, or 0 if it is unknown."""
 
 
 @final
@@ -95,7 +97,7 @@ class Engine:
         self.rng = rng
         self.secrets = Secrets(crypto, rng)
         self.now = now
-        self.router = Router(rng.split(), hooks.write_logs)
+        self.router = Router(rng.split(), hooks.write_logs, cluster_view.understands)
         self.closed = ClosedConnections(options.max_closed_clients)
         self.audit = ApiAudit(options, self.router, rng, self.time)
         self.timers = Timers()

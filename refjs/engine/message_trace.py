@@ -1,16 +1,22 @@
 """Message tracing, which reports a message's path to a subject named in its headers (PRO-TRC-001, ADR-41).
 
 While a traced message is being routed, the router holds its trace. Each component that handles the message adds an
-event to the trace. A trace-only message follows the normal path but is not delivered.
+event to the trace. A trace-only message follows the normal path but is not delivered. Each server that the
+message passes publishes its own trace (``engine.tracing``).
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Final, final
 
+from refjs.account.account import Account
 from refjs.account.subscription import Subscription
+from refjs.lazy_dataclass import dataclass
 from refjs.types.json_members import Members, array
 from refjs.types.json_text import quote, string_array
+from refjs.types.message import Message
 from refjs.types.units import Nanos, Subject
 from refjs.wire import headers
 
@@ -19,13 +25,24 @@ if TYPE_CHECKING:
 
 DEST: Final = b"Nats-Trace-Dest"
 ONLY: Final = b"Nats-Trace-Only"
+HOP: Final = b"Nats-Trace-Hop"
 PARENT: Final = b"traceparent"
-_DISABLED: Final = b"trace disabled"
+DISABLED: Final = b"trace disabled"
 _YES: Final = (b"1", b"true", b"on")
 _PARENT_PARTS: Final = 4
 _SAMPLED: Final = 1
 ALWAYS: Final = 100
 """The sampling percentage that traces every message."""
+CLIENT: Final = 0
+ROUTE: Final = 1
+LEAF: Final = 4
+"""The numbers by which a trace identifies the kind of a connection."""
+NOT_SUPPORTED: Final = "Not delivered because remote does not support message tracing"
+NOT_FOLLOWED: Final = (
+    "Message delivered but remote does not support message tracing so no trace event generated from there"
+)
+SUBSCRIBE_DENIED: Final = "Not delivered because subscription denies this subject"
+PUBLISH_DENIED: Final = "Not delivered because publish denied for this subject"
 
 
 def may_be_traced(block: bytes) -> bool:
@@ -41,7 +58,7 @@ def destination(block: bytes, of_account: str) -> Subject:
     """
     found = (headers.get(block, DEST) or b"").strip()
     if found:
-        return b"" if found == _DISABLED else found
+        return b"" if found == DISABLED else found
     return of_account.encode() if of_account and _is_sampled(headers.get(block, PARENT)) else b""
 
 
@@ -58,23 +75,58 @@ def _is_sampled(parent: bytes | None) -> bool:
 
 def without_trace(block: bytes) -> bytes:
     """Return the headers with tracing disabled, so that a stored message is not traced again on delivery."""
-    if not headers.has(block, DEST):
-        return block
-    return headers.replaced(block, DEST, _DISABLED)
+    return _with_header(block, DEST, DISABLED)
+
+
+def is_disabled(message: Message) -> bool:
+    """Return whether tracing was disabled for ``message``, because it entered an account that does not allow it."""
+    return headers.get(message.headers(), DEST) == DISABLED
+
+
+def with_hop(message: Message, hop: bytes) -> Message:
+    """Return a copy of ``message`` for the next server, which continues the trace at ``hop``."""
+    return message.with_headers(_with_header(message.headers(), HOP, hop))
+
+
+def _with_header(block: bytes, name: bytes, value: bytes) -> bytes:
+    """Return ``block`` with the header ``name`` replaced or appended."""
+    if headers.has(block, name):
+        return headers.replaced(block, name, value)
+    return headers.with_headers(block, [(name, value)])
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class Party:
+    """The connection from which a traced message came, or to which it went."""
+
+    kind: int
+    cid: int
+    name: str
 
 
 @final
 class MessageTrace:
-    """The trace of one message."""
+    """The trace of one message on one server."""
 
-    def __init__(self, target: Subject, block: bytes, size: int, now: Nanos) -> None:
+    def __init__(
+        self, target: Subject, block: bytes, size: int, now: Nanos, publish: Callable[[MessageTrace], None]
+    ) -> None:
+        """Begin a trace for the destination ``target``. ``publish`` is called when the trace is complete."""
         self.target = target
         self.only = (headers.get(block, ONLY) or b"").lower() in _YES
         self.hidden = 0
         """The number of account boundaries that the traced message has crossed into accounts hidden from the trace.
 
-        No trace events are recorded while the message is in a hidden account.
+        While the message is in a hidden account, only its forwarding to another server is recorded.
         """
+        self._shown_as: Callable[[Subject], Subject] | None = None
+        """Translates a subscription's subject to the exporting account while a stream import is being traced."""
+        self._publish = publish
+        self._hop = b""
+        self._hops = 0
+        self._unfinished = 1
+        """The number of streams whose outcome is still unknown, plus one until the routing has ended."""
         self._account = ""
         self._block = block
         self._size = size
@@ -85,9 +137,17 @@ class MessageTrace:
 
     def ingress(self, cid: int, name: str, account: str, subject: Subject, error: str = "") -> None:
         """Record the publishing client, and the error if the publish was rejected."""
+        self._enter(Party(CLIENT, cid, name), account, subject, error)
+
+    def arrived(self, sender: Party, account: str, subject: Subject) -> None:
+        """Record that the message came from another server, and continue that server's numbering of hops."""
+        self._hop = headers.get(self._block, HOP) or b""
+        self._enter(sender, account, subject, "")
+
+    def _enter(self, sender: Party, account: str, subject: Subject, error: str) -> None:
         self._account = account
         members = self._event("in")
-        self._client(members, cid, name)
+        self._party(members, sender)
         members.text("acc", account)
         members.text("subj", _text(subject))
         members.some_text("error", error)
@@ -107,12 +167,27 @@ class MessageTrace:
         members.text("to", _text(there))
         self._add(2, members)
 
-    def exported(self, account: str, there: Subject) -> None:
-        """Record that a stream export forwarded the message to ``account``."""
+    def enter_import(self, exporter: Account, subject: Subject, importer: str, there: Subject) -> None:
+        """Record that a stream export forwarded the message on ``subject`` to the account ``importer``.
+
+        Until ``leave_import``, the receivers are recorded only if the import allows tracing.
+        """
         members = self._event("se")
-        members.text("acc", account)
+        members.text("acc", importer)
         members.text("to", _text(there))
         self._add(2, members)
+        links = () if exporter.links is None else exporter.links.match(subject)
+        allowed = [link for link in links if link.importer.name == importer and link.allow_trace]
+        if allowed:
+            self._shown_as = allowed[0].interest
+        else:
+            self.hidden += 1
+
+    def leave_import(self) -> None:
+        """End the delivery that ``enter_import`` began."""
+        if self._shown_as is None:
+            self.hidden -= 1
+        self._shown_as = None
 
     def egress(self, cid: int, name: str, account: str, subscription: Subscription) -> None:
         """Record in the trace that the message was delivered to a client.
@@ -120,20 +195,45 @@ class MessageTrace:
         The trace event names the subscriber's account only if it differs from the publisher's account.
         """
         pattern, queue = subscription.subject, subscription.queue
+        if self._shown_as is not None:
+            pattern = self._shown_as(pattern)
         members = self._event("eg")
-        self._client(members, cid, name)
+        self._party(members, Party(CLIENT, cid, name))
         if account != self._account:
             members.text("acc", account)
         members.text("sub", _text(pattern))
         members.some_text("queue", _text(queue))
         self._add(3, members)
 
-    def note_outcome(self, stream: str, subject: Subject, outcome: GroupOutcome) -> None:
-        """Record in the trace whether a stream stored the message, if the result is known during routing."""
+    def forwarded(self, receiver: Party, account: str = "", error: str = "") -> bytes:
+        """Record that the message was passed to another server, or why it was not. Return the ID of the hop."""
+        self._hops += 1
+        hop = b"%b.%d" % (self._hop, self._hops) if self._hop else b"%d" % self._hops
+        members = self._event("eg")
+        self._party(members, receiver)
+        members.text("hop", _text(hop))
+        if account not in ("", self._account):
+            members.text("acc", account)
+        members.some_text("error", error)
+        self._events.append((3, members.done()))
+        return hop
+
+    def expect_outcome(self, stream: str, subject: Subject) -> Callable[[GroupOutcome], None]:
+        """Delay the trace until the returned callback has received the outcome of storing the message.
+
+        A replicated stream knows the outcome only after its log entry is committed.
+        """
+        if self.hidden:
+            return lambda _: None
+        self._unfinished += 1
+        return partial(self._note_outcome, stream, subject)
+
+    def _note_outcome(self, stream: str, subject: Subject, outcome: GroupOutcome) -> None:
         from refjs.stream.entries import Refused, Skipped  # noqa: PLC0415 - needed only with JetStream
 
         error = outcome.error.text if isinstance(outcome, Refused) else ""
         self.stored(stream, subject, interest=not isinstance(outcome, Skipped), error=error)
+        self.finish()
 
     def stored(self, stream: str, subject: Subject, *, interest: bool = True, error: str = "") -> None:
         """Record whether a stream stored, skipped or rejected the message."""
@@ -152,16 +252,22 @@ class MessageTrace:
         members.time("ts", self._now)
         return members
 
-    def _client(self, members: Members, cid: int, name: str) -> None:
-        members.number("kind", 0)
-        members.number("cid", cid)
-        members.some_text("name", name)
+    def _party(self, members: Members, party: Party) -> None:
+        members.number("kind", party.kind)
+        members.number("cid", party.cid)
+        members.some_text("name", party.name)
 
     def _add(self, rank: int, members: Members) -> None:
         if not self.hidden:
             self._events.append((rank, members.done()))
 
     # -- output -------------------------------------------------------------------------------------------------
+
+    def finish(self) -> None:
+        """Note that the routing has ended or a stream has reported its outcome. Publish the trace after the last."""
+        self._unfinished -= 1
+        if not self._unfinished:
+            self._publish(self)
 
     def message(self, server: str) -> bytes:
         """Return the trace as JSON. ``server`` is the JSON object that describes the tracing server."""
@@ -171,6 +277,7 @@ class MessageTrace:
         members = Members()
         members.raw("server", server)
         members.raw("request", request.done())
+        members.some_number("hops", self._hops)
         members.raw("events", array([text for _, text in sorted(self._events, key=_rank)]))
         return members.done().encode()
 

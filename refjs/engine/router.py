@@ -18,14 +18,25 @@ before the server sends any queued message. Clients therefore cannot observe tha
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, TypeAlias, final
+from typing import TYPE_CHECKING, Final, TypeAlias, final
 
 from refjs.account.account import Account
 from refjs.account.route import AccountReceivers, Route
 from refjs.account.subscription import AccountLink, Subscription
 from refjs.engine.connection import Connection
-from refjs.engine.message_trace import MessageTrace, without_trace
-from refjs.types.message import Message
+from refjs.engine.message_trace import (
+    LEAF,
+    NOT_FOLLOWED,
+    NOT_SUPPORTED,
+    PUBLISH_DENIED,
+    SUBSCRIBE_DENIED,
+    MessageTrace,
+    Party,
+    is_disabled,
+    with_hop,
+)
+from refjs.types.capability import Capability
+from refjs.types.message import Client, Message
 from refjs.types.rng import Rng
 from refjs.types.units import ConnId, Subject
 from refjs.wire import encode
@@ -36,6 +47,8 @@ if TYPE_CHECKING:
     from refjs.engine.request_info import RequestInfo
 
 _Post: TypeAlias = "tuple[Account, Message]"
+FROM_HUB: Final = Client()
+"""The ``origin`` of a message that came from a hub, which sends each server of this cluster its own copy."""
 
 
 @final
@@ -45,13 +58,27 @@ class RouteTo:
     ``queues`` lists the queue groups to which the other server must deliver the message.
     """
 
-    __slots__ = ("account", "message", "peer", "queues")
+    __slots__ = ("account", "leaf_cluster", "message", "peer", "queues", "traced")
 
     def __init__(self, peer: str, account: str, message: Message, queues: list[bytes]) -> None:
         self.peer = peer
         self.account = account
         self.message = message
         self.queues = queues
+        self.leaf_cluster = ""
+        """The leaf cluster that the message came from and must not return to, or an empty string."""
+        self.traced: TracedHop | None = None
+
+
+@final
+class TracedHop:
+    """The deliveries (``parts``) that a traced message requires of one cluster server (see ``engine.tracing``)."""
+
+    __slots__ = ("parts", "sender")
+
+    def __init__(self, sender: str, parts: list[RouteTo]) -> None:
+        self.sender = sender
+        self.parts = parts
 
 
 @final
@@ -59,50 +86,80 @@ class Distribution:
     """The delivery of one message to every plain subscription on a route and to one member of each queue group.
 
     A queue group member on a leaf node receives the message only if no member in this cluster accepts it
-    (LEAF-MSG-002). If the message came from another server, set ``link`` or ``from_peer`` before calling ``run``.
+    (LEAF-MSG-002). If the message came from another server, set ``link`` or ``from_peer``, ``leaf_cluster`` and
+    ``queues`` before calling ``run``.
     """
 
-    __slots__ = ("_account", "_links", "_message", "_peers", "_router", "from_peer", "link", "queues")
+    __slots__ = (
+        "_exporter",
+        "_links",
+        "_peers",
+        "_router",
+        "account",
+        "from_peer",
+        "leaf_cluster",
+        "link",
+        "message",
+        "queues",
+    )
 
     def __init__(self, router: Router, account: str, message: Message) -> None:
+        self.message = message
         self.link: AccountLink | None = None
         """The leaf node connection on which the message arrived, if any."""
+        self.leaf_cluster = ""
+        """The name of the leaf cluster or hub cluster that the message came from, or an empty string."""
         self.queues: list[bytes] | None = None
         """The queue groups that should receive the message, or None for all queue groups."""
         self.from_peer = False
         """Whether the message came from another cluster server, which has already routed it to the other servers."""
         self._router = router
-        self._account = account
-        self._message = message
+        self.account = account
+        self._exporter: Distribution | None = None
         self._peers: dict[str, list[bytes]] = {}
         self._links: dict[AccountLink, list[bytes]] = {}
+
+    def continued_in(self, receivers: AccountReceivers) -> Distribution:
+        """Return the delivery of the same message to ``receivers``, which are usually in an importing account."""
+        distribution = Distribution(self._router, receivers.name, self.message.sent_to(receivers.subject))
+        distribution.queues, distribution._exporter = self.queues, self
+        if receivers.name == self.account:
+            distribution.link, distribution.leaf_cluster = self.link, self.leaf_cluster
+        return distribution
 
     def run(self, route: Route) -> bool:
         """Deliver the message to the receivers on ``route``. Return whether any receiver got the message."""
         received = False
+        stays = self.from_peer or self.message.origin is FROM_HUB  # whether routes are ruled out
         for subscription in route.plain:
-            if subscription.link is not None or subscription.peer:
-                if self._reaches(subscription):
+            if subscription.leaf_cluster is not None:
+                self._include_remote(subscription, stays=stays)
+            elif subscription.peer:
+                if not stays:
                     self._queues_for(subscription)
-            elif self._router.give(subscription, self._message):
+            elif self._router.give(subscription, self.message):
                 received = True
-        groups = route.groups_of(self._account, self._message.target) if self.from_peer else route.groups
+        groups = route.groups_of(self.account, self.message.target) if self.from_peer else route.groups
         for group in groups:
             if self.queues is not None and group[0].queue not in self.queues:
                 continue
             near = group
-            if route.crosses or self.from_peer:
-                near = [member for member in group if member.link is None and not (member.peer and self.from_peer)]
-            if self._give_to_one(near) or self._forward([member for member in group if member.link is not None]):
+            if route.crosses or stays:
+                near = [member for member in group if member.leaf_cluster is None and not (member.peer and stays)]
+            if self._give_to_one(near) or self._forward(group, stays=stays):
                 received = True
         if self._peers:
-            message = self._message.sent_to(self._message.target)
-            message.origin = None  # a local connection is meaningless on another server
-            for peer, queues in self._peers.items():
-                self._router.routed.append(RouteTo(peer, self._account, message, queues))
-        for link, queues in self._links.items():
-            link.carry(self._message, queues)
+            self._send_to_peers()
+        if self._links:
+            self._send_to_links()
         return received or bool(self._peers or self._links)
+
+    def _include_remote(self, subscription: Subscription, *, stays: bool) -> None:
+        """Add the receiver for a plain subscription of a leaf node or hub, if the message may go there."""
+        if self._reaches(subscription, stays=stays):
+            self._queues_for(subscription)
+        elif self._router.trace is not None:
+            self._trace_denial(self._router.trace, subscription)
 
     def _give_to_one(self, members: list[Subscription]) -> bool:
         """Deliver the message to one randomly chosen queue member, on any server in the cluster (PRO-DLV-002)."""
@@ -110,38 +167,104 @@ class Distribution:
             if member.peer:
                 self._queues_for(member).append(member.queue)
                 return True
-            if self._router.give(member, self._message):
+            if self._router.give(member, self.message):
                 return True
         return False
 
-    def _forward(self, members: list[Subscription]) -> bool:
-        """Forward the message to one of the remote ``members``. Return whether any member was reachable."""
-        able = [member for member in members if self._reaches(member)]
+    def _forward(self, group: list[Subscription], *, stays: bool) -> bool:
+        """Forward the message to one member of ``group`` outside this cluster. Return whether any was reachable."""
+        able = [member for member in group if member.leaf_cluster is not None and self._reaches(member, stays=stays)]
         if not able:
             return False
         chosen = self._router.in_turn(able)[0]
-        queues = self._queues_for(chosen)
-        if chosen.queue:
-            queues.append(chosen.queue)
+        self._queues_for(chosen).append(chosen.queue)
         return True
 
-    def _reaches(self, member: Subscription) -> bool:
-        if member.link is None:
-            return not self.from_peer
-        return member.link.takes(self._message.target, self.link)
+    def _reaches(self, member: Subscription, *, stays: bool) -> bool:
+        """Return whether the message may go to a subscription of a leaf node or hub."""
+        link = member.link
+        if self._leads_back(member):
+            return False
+        return not stays if link is None else link.permits(self.message.target)
+
+    def _leads_back(self, member: Subscription) -> bool:
+        """Return whether the leaf node or hub of ``member`` has sent the message or gets it from another server."""
+        if self.leaf_cluster and member.leaf_cluster == self.leaf_cluster:
+            return True
+        link = member.link
+        return link is not None and (link is self.link or (self.from_peer and link.to_hub))
 
     def _queues_for(self, member: Subscription) -> list[bytes]:
         if member.link is None:
             return self._peers.setdefault(member.peer, [])
         return self._links.setdefault(member.link, [])
 
+    def _send_to_peers(self) -> None:
+        router = self._router
+        message = self.message.sent_to(self.message.target)
+        message.origin = None  # a local connection is meaningless on another server
+        for peer, queues in self._peers.items():
+            routed = RouteTo(peer, self.account, message, queues)
+            if self.leaf_cluster and router.understands(peer, Capability.MESSAGE_ORIGIN):
+                routed.leaf_cluster = self.leaf_cluster
+            if router.trace is None:
+                router.routed.append(routed)
+            else:
+                self._route_traced(router.trace, routed)
+
+    def _send_to_links(self) -> None:
+        for link, queues in self._links.items():
+            if self._router.trace is None:
+                link.carry(self.message, queues)
+            else:
+                self._carry_traced(self._router.trace, link, queues)
+
+    # -- traced messages ------------------------------------------------------------------------------------------
+
+    def _route_traced(self, trace: MessageTrace, routed: RouteTo) -> None:
+        """Add a delivery to the traced message for its peer, which is sent when the trace ends (PRO-TRC-002)."""
+        if is_disabled(self.message):
+            if not trace.only:
+                self._router.routed.append(routed)
+            return
+        first = self._exporter or self
+        whole = self._router.traced_hops.get((routed.peer, first))
+        if whole is None:
+            whole = RouteTo(routed.peer, first.account, first.message, [])
+            self._router.traced_hops[routed.peer, first] = whole
+        if whole.traced is None:
+            whole.traced = TracedHop("", [])
+        whole.traced.parts.append(routed)
+
+    def _carry_traced(self, trace: MessageTrace, link: AccountLink, queues: list[bytes]) -> None:
+        """Send a traced message over a link, unless the remote server would deliver a trace-only message."""
+        message, is_followed = self.message, link.traces and not is_disabled(self.message)
+        if not is_disabled(message):
+            error = "" if link.traces else NOT_SUPPORTED if trace.only else NOT_FOLLOWED
+            hop = trace.forwarded(Party(LEAF, link.conn, link.remote_name), self.account, error)
+            message = with_hop(message, hop)
+        if is_followed or not trace.only:
+            link.carry(message, queues)
+
+    def _trace_denial(self, trace: MessageTrace, member: Subscription) -> None:
+        link = member.link
+        if link is not None and not self._leads_back(member) and not is_disabled(self.message):
+            error = PUBLISH_DENIED if link.to_hub else SUBSCRIBE_DENIED
+            trace.forwarded(Party(LEAF, link.conn, link.remote_name), self.account, error)
+
 
 @final
 class Router:
     """Delivers messages, and tracks which connections have pending output."""
 
-    def __init__(self, rng: Rng, write_logs: Callable[[], None]) -> None:
-        """Create a router that calls ``write_logs`` before sending any of the server's own messages."""
+    def __init__(
+        self, rng: Rng, write_logs: Callable[[], None], understands: Callable[[str, Capability], bool]
+    ) -> None:
+        """Create a router that calls ``write_logs`` before sending any of the server's own messages.
+
+        ``understands`` returns whether a cluster server has a capability.
+        """
+        self.understands = understands
         self.connections: dict[ConnId, Connection] = {}
         self.dirty: list[Connection] = []
         self.routed: list[RouteTo] = []
@@ -156,6 +279,8 @@ class Router:
         """The requester's details if the current message came through a service import (PRO-ACC-003)."""
         self.trace: MessageTrace | None = None
         """The trace of the current message if the message is being traced (PRO-TRC-001)."""
+        self.traced_hops: dict[tuple[str, Distribution], RouteTo] = {}
+        """The copies of the traced message that go to other servers when its trace ends."""
         self.speaker: Connection | None = None
         """The client whose operations are being processed, which internal services use to identify the requester."""
         self.observer: Observer | None = None
@@ -210,8 +335,9 @@ class Router:
         """Deliver ``message`` to all receivers of its target subject. Return whether any receiver got the message."""
         route = account.route(message.target)
         if route.spreads:
-            received = Distribution(self, account.name, message).run(route)
-            return self.publish_cross_account(route, message) or received
+            distribution = Distribution(self, account.name, message)
+            received = distribution.run(route)
+            return self.publish_cross_account(account, route, distribution) or received
         # The payload size and payload are the same in every subscriber's MSG frame, so encode them once.
         if len(route.plain) > 1 and not message.reply and not message.header_size:
             message.frame_end = encode.tail(b"", message.body)
@@ -221,8 +347,8 @@ class Router:
                 received = True
         return received
 
-    def publish_cross_account(self, route: Route, message: Message) -> bool:
-        """Deliver a message to the receivers in other accounts. Return whether any receiver got the message.
+    def publish_cross_account(self, account: Account, route: Route, source: Distribution) -> bool:
+        """Continue a delivery in ``account`` with the other accounts. Return whether any receiver got the message.
 
         A request that arrived through a service import goes only to the service and is not forwarded through stream
         exports (PRO-ACC-016).
@@ -232,33 +358,29 @@ class Router:
             return False
         received, is_request = False, self.requester is not None
         for receivers in () if is_request else cross_account.accounts:
-            if self._publish_in(receivers, message):
+            if self._publish_in(account, receivers, source):
                 received = True
         for group in cross_account.groups:
             parts = [part for part in group if not is_request or part.name == cross_account.home]
             for receivers in self._shuffled(parts) if parts else ():
-                if self._publish_in(receivers, message):
+                if self._publish_in(account, receivers, source):
                     received = True
                     break
         for service_route in cross_account.service_routes:
-            if service_route.carry(message):
+            if service_route.carry(source.message):
                 received = True
         return received
 
-    def _publish_in(self, receivers: AccountReceivers, message: Message) -> bool:
-        """Deliver a message to the receivers in another account.
-
-        A message trace records that the message was exported, but not who received it in the other account.
-        """
-        message = message.sent_to(receivers.subject)
-        trace, route = self.trace, receivers.route
-        if trace is None:
-            return Distribution(self, receivers.name, message).run(route)
-        trace.exported(receivers.name, receivers.subject)
-        trace.hidden += 1
-        untold = message.with_headers(without_trace(message.headers()))
-        received = Distribution(self, receivers.name, untold).run(route)
-        trace.hidden -= 1
+    def _publish_in(self, account: Account, receivers: AccountReceivers, source: Distribution) -> bool:
+        """Deliver a message that was published in ``account`` to the receivers in one account."""
+        distribution, trace, subject = source.continued_in(receivers), self.trace, source.message.target
+        if trace is None or (receivers.name, receivers.subject) == (account.name, subject):
+            return distribution.run(receivers.route)
+        if all(each.peer for members in [receivers.route.plain, *receivers.route.groups] for each in members):
+            return distribution.run(receivers.route)  # The import appears in the traces of the other servers.
+        trace.enter_import(account, subject, receivers.name, receivers.subject)
+        received = distribution.run(receivers.route)
+        trace.leave_import()
         return received
 
     def receive_routed(self, account: Account, routed: RouteTo) -> None:
@@ -274,7 +396,7 @@ class Router:
                 if service_route.answers:
                     service_route.carry(message)
         distribution = Distribution(self, account.name, message)
-        distribution.queues = routed.queues
+        distribution.queues, distribution.leaf_cluster = routed.queues, routed.leaf_cluster
         distribution.from_peer = True
         distribution.run(route)
 
@@ -315,6 +437,8 @@ class Router:
         """Deliver a message to a client or an internal service. Return whether the message counts as received."""
         sink = subscription.sink
         if sink is not None:
+            if self.trace is not None and self.trace.only and not subscription.stores:
+                return True
             if self.deferred is not None and not subscription.defers:
                 self.propose_deferred()
             return sink(message)

@@ -16,6 +16,8 @@ class Capability(Enum):
 
     STORE_FORMAT_4 = "store-format-4"
     """The frames, log entries and snapshots of refjs 0.2.0."""
+    MESSAGE_ORIGIN = "message-origin"
+    """Interest and routed messages that name the leaf cluster they came from, and traced routed messages."""
     HANDOVER = "handover"
     """The frames with which servers pause their clients while a leader steps down (``cluster.handover``)."""
 

@@ -12,15 +12,15 @@ from refjs.broker.clients.gradual_unsubscribe import GradualUnsubscribe
 from refjs.broker.clients.login import Logins
 from refjs.broker.clients.refusals import Refusals
 from refjs.broker.clients.subscription_review import SubscriptionReviews
-from refjs.engine import message_trace
+from refjs.engine import tracing
 from refjs.engine.announcement import Announcement, Endpoint
 from refjs.engine.closed_connections import STALE
 from refjs.engine.connection import Connection
 from refjs.engine.engine import Engine
 from refjs.engine.events import ConnectionOpened
-from refjs.engine.message_trace import ALWAYS, MessageTrace, may_be_traced
+from refjs.engine.message_trace import DEST, may_be_traced
 from refjs.engine.timers import Timer
-from refjs.subject.grammar import has_wildcards, is_publishable, is_valid_literal, is_valid_pattern
+from refjs.subject.grammar import has_wildcards, is_valid_literal, is_valid_pattern
 from refjs.types.message import Message
 from refjs.types.units import ConnId, Nanos, Subject
 from refjs.wire import encode, headers
@@ -287,7 +287,7 @@ class Clients:
             self._trace_ingress(connection, asked, subject)
         received = self._router.publish(connection.account, message)
         if self._router.trace is not None:
-            self._end_trace(connection)
+            tracing.end(self._engine)
         if not received:
             self._report_unheard(connection, message)
 
@@ -310,7 +310,7 @@ class Clients:
         if self._router.trace is not None:
             text = subject.decode("utf-8", "replace")
             self._trace_ingress(connection, asked, subject, f'Permissions Violation for Publish to "{text}"')
-            self._end_trace(connection)
+            tracing.end(self._engine)
 
     # -- tracing ------------------------------------------------------------------------------------------------
 
@@ -323,19 +323,15 @@ class Clients:
         block = message.headers()
         if not may_be_traced(block):
             return True
-        config = connection.account.config
-        sampled = config.trace_sampling >= ALWAYS or self._engine.rng.below(ALWAYS) < config.trace_sampling
-        target = message_trace.destination(block, config.trace_dest if sampled else "")
+        target = tracing.destination(self._engine, connection.account, block)
         rights = connection.rights
         if not target:
             return True
         is_forbidden = _is_reserved(target) or (rights is not None and not rights.may_publish(target))
-        if is_forbidden and target == headers.get(block, message_trace.DEST):
+        if is_forbidden and target == headers.get(block, DEST):
             self._guard.refuse_publish(connection, target)
             return False
-        # Propose the earlier messages now, so that they do not appear in this message's trace.
-        self._router.propose_deferred()
-        self._router.trace = MessageTrace(target, block, len(message.body), self._engine.now)
+        tracing.begin(self._engine, connection.account, target, block, len(message.body))
         return True
 
     def _trace_ingress(self, connection: Connection, asked: Subject, subject: Subject, error: str = "") -> None:
@@ -344,12 +340,6 @@ class Clients:
             trace.ingress(connection.id, connection.options.name, connection.account.name, asked, error)
             if subject != asked:
                 trace.mapped(subject)
-
-    def _end_trace(self, connection: Connection) -> None:
-        """Publish the completed message trace."""
-        trace, self._router.trace = self._router.trace, None
-        if trace is not None and is_publishable(trace.target):
-            self._router.post(connection.account, trace.target, b"", 0, trace.message(self._engine.hooks.describe()))
 
     def _send_no_responders(self, connection: Connection, subject: bytes, reply: bytes) -> None:
         """Send a "no responders" status to the requester's own reply subscription (PRO-DLV-008)."""

@@ -200,7 +200,7 @@ class Sharing(AccountWatcher):
         for exporter, item in streams:
             transform = stream_transform(item)
             assert not isinstance(transform, str), transform
-            link = StreamLink(importer, item.subject.encode(), transform)
+            link = StreamLink(importer, item.subject.encode(), transform, allow_trace=item.allow_trace)
             if exporter.links is None:
                 exporter.links = Interest()
             exporter.links.insert(link.source, link)
@@ -335,7 +335,7 @@ class _ImporterWatch:
         wanted = link.interest(subscription.subject)
         old = self._shadows[position].pop(subscription, None)
         if self._importer.holds(subscription):
-            shadow = Subscription(wanted, subscription.queue)
+            shadow = Subscription(wanted, subscription.queue, peer=subscription.peer)
             shadow.weight = subscription.weight
             self._shadows[position][subscription] = shadow
             exporter.cast_shadow(shadow)

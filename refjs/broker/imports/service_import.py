@@ -5,16 +5,17 @@ from __future__ import annotations
 from typing import final
 
 from refjs.account.account import Account
-from refjs.account.config import ServiceExport
+from refjs.account.config import ResponseType, ServiceExport
 from refjs.account.route import ServiceRoute
 from refjs.broker.imports.service_latency import BAD_REQUEST, is_metric, start_probe
 from refjs.broker.imports.service_replies import ExpectedReply, ServiceReplies
 from refjs.engine.engine import Engine
-from refjs.engine.message_trace import MessageTrace, without_trace
+from refjs.engine.message_trace import DEST, DISABLED, MessageTrace, destination
 from refjs.engine.request_info import RequestInfo, with_request_info
 from refjs.subject.transform import Transform
 from refjs.types.message import Message
 from refjs.types.units import Subject
+from refjs.wire import headers
 
 
 @final
@@ -85,16 +86,19 @@ class ServiceImportRoute(ServiceRoute):
     def _send_traced(self, trace: MessageTrace, request: Message) -> bool:
         """Forward a request that is being traced (CFG-TOP-006).
 
-        The message trace omits all events in the exporting account, unless the export allows tracing.
+        The message trace omits all events in the exporting account, unless the export allows tracing. In that case,
+        other servers publish their traces in the exporting account, on a reply subject that leads back to the importer.
         """
-        if self._export.allow_trace:
-            return self._send(request)
+        if self._export.allow_trace and not trace.hidden:
+            target = destination(request.headers(), "") or trace.target
+            back = ExpectedReply(self._importer, target, ResponseType.STREAM, self._export.response_threshold)
+            return self._send(request, self._replies.of(self._exporter).expect(back))
         trace.hidden += 1
-        received = self._send(request.with_headers(without_trace(request.headers())))
+        received = self._send(request, DISABLED)
         trace.hidden -= 1
         return received
 
-    def _send(self, request: Message) -> bool:
+    def _send(self, request: Message, trace_destination: bytes = b"") -> bool:
         info = self._engine.router.requester
         assert info is not None, "the requester must be set while a request is forwarded"
         requester = RequestInfo(request.origin, info.account, self._engine.options.server_name, share=self._share)
@@ -102,6 +106,9 @@ class ServiceImportRoute(ServiceRoute):
         latency = None if is_metric(request.payload()) else self._export.latency
         probe = start_probe(self._engine, self._exporter, latency, requester, request.headers())
         reply, request = request.reply, request.with_headers(with_request_info(info, request.headers()))
+        if trace_destination:
+            block = headers.with_headers(headers.without(request.headers(), [DEST]), [(DEST, trace_destination)])
+            request = request.with_headers(block)
         router = self._engine.router
         if not reply:
             received = router.publish(self._exporter, request)

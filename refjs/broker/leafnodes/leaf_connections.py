@@ -17,17 +17,19 @@ from refjs.broker.leafnodes.leafnode_link import LeafLink, Neighbour
 from refjs.broker.leafnodes.leafnode_login import CLUSTER_WITH_SPACES, SAME_CLUSTER, LeafLogins
 from refjs.broker.leafnodes.leafnode_permissions import stays_here
 from refjs.broker.leafnodes.loop_detection import ERROR_TEXT, RETRY_DELAY, LoopDetection
+from refjs.engine import tracing
 from refjs.engine.closed_connections import STALE, reason_of
 from refjs.engine.connection import Connection
 from refjs.engine.engine import Engine
 from refjs.engine.events import HubReached, LeafOpened
+from refjs.engine.message_trace import DEST, LEAF, Party, may_be_traced
 from refjs.engine.timers import Timer
 from refjs.subject.account_hash import OWN, REMOTE, with_hashes
 from refjs.subject.grammar import is_valid_pattern
 from refjs.types.log_line import Level, LogLine
 from refjs.types.quoting import go_quote
 from refjs.types.units import SECOND, ConnId, Nanos, Subject
-from refjs.wire import encode, leaf
+from refjs.wire import encode, headers, leaf
 from refjs.wire.leaf import ErrorGiven, InfoGiven, InterestBegan, InterestEnded, LeafMessage, LeafOperation
 from refjs.wire.leaf_info import LeafConnect, LeafInfo, parse_info
 from refjs.wire.operations import Connect, Ignored, Ping, Pong, Violation
@@ -250,6 +252,7 @@ class LeafConnections:
         neighbour = Neighbour(said.name, said.server_id)
         neighbour.cluster = said.cluster
         neighbour.domain = said.domain
+        neighbour.protocol = said.protocol
         neighbour.account = said.remote_account
         neighbour.is_hub = said.is_hub
         neighbour.isolated = said.isolate or self._engine.options.leaf.isolate
@@ -295,6 +298,7 @@ class LeafConnections:
         neighbour = Neighbour(info.server_name, info.server_id)
         neighbour.cluster = info.cluster
         neighbour.domain = info.domain
+        neighbour.protocol = info.protocol
         neighbour.account = info.account
         neighbour.is_hub = not event.remote.is_hub
         neighbour.isolated = event.remote.isolate
@@ -390,13 +394,35 @@ class LeafConnections:
         connection.in_bytes += len(operation.body)
         if link.incoming.passes(subject):
             mappings = connection.account.mappings
-            link.deliver(operation, subject if mappings is None else mappings.apply(subject, self._engine.rng))
+            target = subject if mappings is None else mappings.apply(subject, self._engine.rng)
+            if operation.header_size and may_be_traced(operation.body[: operation.header_size]):
+                self._deliver_traced(link, operation, target)
+            else:
+                link.deliver(operation, target)
         elif not link.neighbour.is_hub:
             text = _text(subject)
             self._log(
                 Level.ERROR, connection, f"Publish Violation on {go_quote(text)} - Check other side configuration"
             )
             connection.fail(f"Permissions Violation for Publish to {go_quote(text)}")
+
+    def _deliver_traced(self, link: LeafLink, message: LeafMessage, target: Subject) -> None:
+        """Deliver a remote message, and trace it if its headers or its account request a trace (PRO-TRC-003)."""
+        connection, block = link.connection, message.body[: message.header_size]
+        destination = tracing.destination(self._engine, connection.account, block, continues=True)
+        if not destination:
+            link.deliver(message, target)
+        elif not link.to_hub and destination == headers.get(block, DEST) and not link.incoming.passes(destination):
+            text = go_quote(_text(destination))
+            self._log(Level.ERROR, connection, f"Publish Violation - Subject {text}")
+            connection.error(f"Permissions Violation for Publish to {text}")
+        else:
+            trace = tracing.begin(self._engine, connection.account, destination, block, len(message.body))
+            trace.arrived(Party(LEAF, connection.id, link.remote_name), connection.account.name, message.subject)
+            if target != message.subject:
+                trace.mapped(target)
+            link.deliver(message, target)
+            tracing.end(self._engine)
 
     # -- liveness -----------------------------------------------------------------------------------------------
 

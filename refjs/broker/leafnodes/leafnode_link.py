@@ -4,6 +4,9 @@ A leaf node link connects one local account to one remote account. Each leaf nod
 subscriptions and reports changes to the remote server. The ``cluster.interest`` module does the same job for the
 servers in a cluster. Interest changes are sent immediately, so a reply subscription always reaches the remote server
 before the request that uses it.
+
+The two ends of a link differ in a cluster. A hub server acts for its whole cluster (LEAF-CLU-002). A leaf server acts
+only for itself, because every server of a leaf cluster has its own link (LEAF-CLU-001).
 """
 
 from __future__ import annotations
@@ -11,9 +14,10 @@ from __future__ import annotations
 from typing import Final, final
 
 from refjs.account.subscription import AccountLink, Subscription
+from refjs.broker.leafnodes import loop_detection
 from refjs.broker.leafnodes.leafnode_permissions import LeafPermissions
 from refjs.engine.connection import Connection
-from refjs.engine.router import Distribution, Router
+from refjs.engine.router import FROM_HUB, Distribution, Router
 from refjs.types.message import Message
 from refjs.types.units import Subject
 from refjs.wire import leaf
@@ -21,19 +25,21 @@ from refjs.wire.leaf import InterestBegan, InterestEnded, LeafMessage
 
 _ACKS: Final = b"$JS.ACK."
 _ORIGINALLY: Final = b"@"
+_TRACING_PROTOCOL: Final = 2
 
 
 @final
 class Neighbour:
     """The remote server of a leaf node connection."""
 
-    __slots__ = ("account", "cluster", "domain", "is_hub", "isolated", "name", "server_id")
+    __slots__ = ("account", "cluster", "domain", "is_hub", "isolated", "name", "protocol", "server_id")
 
     def __init__(self, name: str, server_id: str) -> None:
         self.name = name
         self.server_id = server_id
         self.cluster = ""
         self.domain = ""
+        self.protocol = 0
         self.account = ""
         """The name of the remote account, if the remote server has reported it."""
         self.is_hub = False
@@ -53,13 +59,15 @@ class LeafLink(AccountLink):
 
         ``services`` lists the subject prefixes of the built-in services to advertise to the remote server.
         """
+        traces = neighbour.protocol >= _TRACING_PROTOCOL
+        super().__init__(connection.id, neighbour.name, to_hub=neighbour.is_hub, traces=traces)
         self.connection = connection
         self.neighbour = neighbour
         self.outgoing = LeafPermissions()
         self.incoming = LeafPermissions()
         self._router = router
         self._account = connection.account
-        self._services = services
+        self._services = (loop_detection.PREFIX, *services)
         self._advertised: dict[tuple[Subject, bytes], int] = {}
 
     # -- local interest -------------------------------------------------------------------------------------------
@@ -115,22 +123,18 @@ class LeafLink(AccountLink):
     def _is_advertised(self, subscription: Subscription) -> bool:
         if subscription.local and not subscription.subject.startswith(self._services):
             return False
-        link = subscription.link
-        if link is not None and not (isinstance(link, LeafLink) and self._hears_of(link)):
+        if subscription.peer and self.to_hub:
+            return False
+        if subscription.leaf_cluster is not None and not self._relays(subscription):
             return False
         return self.incoming.concerns(subscription.subject)
 
-    def _hears_of(self, other: LeafLink) -> bool:
-        """Return whether this link forwards the subscriptions of another leaf node (LEAF-INT-002, LEAF-INT-003)."""
-        here, there = self.neighbour, other.neighbour
-        return not (other is self or here.isolated or self._is_beside(other) or (here.is_hub and there.is_hub))
-
-    def _is_beside(self, other: LeafLink) -> bool:
-        """Return whether this leaf node link and ``other`` lead to the same remote cluster.
-
-        The servers in a remote cluster already share their subscription interest with each other.
-        """
-        return self.neighbour.cluster != "" and self.neighbour.cluster == other.neighbour.cluster
+    def _relays(self, subscription: Subscription) -> bool:
+        """Return whether this link forwards a subscription of a leaf node or hub (LEAF-INT-002, LEAF-INT-003)."""
+        link, cluster = subscription.link, self.neighbour.cluster
+        if link is self or self.neighbour.isolated or (cluster and cluster == subscription.leaf_cluster):
+            return False
+        return not (self.to_hub and link is not None and link.to_hub)
 
     # -- remote interest ------------------------------------------------------------------------------------------
 
@@ -144,6 +148,7 @@ class LeafLink(AccountLink):
             return
         subscription = Subscription(interest.subject, interest.queue, link=self, sid=key)
         subscription.weight = interest.weight
+        subscription.leaf_cluster = self.neighbour.cluster
         self.connection.subs[key] = subscription
         self._account.subscribe(subscription)
 
@@ -155,9 +160,7 @@ class LeafLink(AccountLink):
 
     # -- messages -------------------------------------------------------------------------------------------------
 
-    def takes(self, subject: Subject, origin: AccountLink | None) -> bool:
-        if origin is self or (isinstance(origin, LeafLink) and self._is_beside(origin)):
-            return False
+    def permits(self, subject: Subject) -> bool:
         return self.outgoing.passes(subject)
 
     def carry(self, message: Message, queues: list[bytes]) -> None:
@@ -170,7 +173,7 @@ class LeafLink(AccountLink):
         self.connection.out_bytes += len(message.body)
 
     def deliver(self, message: LeafMessage, target: Subject) -> None:
-        """Deliver a remote server's message to the local subscribers of ``target`` and to other leaf node links.
+        """Deliver a remote server's message to the receivers of ``target``.
 
         A message from a remote server normally goes only to the queue groups that it names. If a subject mapping
         changed the subject and the message names no queue groups, every matching queue group receives the message.
@@ -180,12 +183,15 @@ class LeafLink(AccountLink):
             reply, _, subject = reply.partition(_ORIGINALLY)
         published = Message(subject, reply, message.header_size, message.body)
         published.target = target
+        if self.to_hub:
+            published.origin = FROM_HUB
         route = self._account.route(target)
         distribution = Distribution(self._router, self._account.name, published)
         distribution.link = self
+        distribution.leaf_cluster = self.neighbour.cluster
         distribution.queues = message.queues if message.queues or target == message.subject else None
         distribution.run(route)
-        self._router.publish_cross_account(route, published)
+        self._router.publish_cross_account(self._account, route, distribution)
 
     def _write(self, data: bytes) -> None:
         if not self.connection.out:

@@ -2,7 +2,8 @@
 
 Each account subscribes to a loop detection subject that is unique to this server. Leaf nodes propagate the loop
 detection subscription regardless of permissions. The subscription returns to this server only if the leaf node
-connections form a loop.
+connections form a loop. The subscription is not advertised over routes, because the servers of a leaf cluster each
+connect to the same hub.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ class LoopDetection:
         if account.name not in self._subjects:
             subject = PREFIX + self._rng.token(_TOKEN_SIZE)
             self._subjects[account.name] = subject
-            account.subscribe(Subscription(subject, sink=lambda *_: False))
+            account.subscribe(Subscription(subject, sink=lambda *_: False, local=True))
 
     def find(self, account: Account, subject: Subject) -> str:
         """Return an error message if a remote subscription reveals a leaf node loop, or else an empty string.

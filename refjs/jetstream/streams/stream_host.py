@@ -239,7 +239,7 @@ class StreamHost(SweptStream):
         self._mapping = map_subjects(self.engine, self.account, config)
         for subscription in self._subscriptions:
             self.account.unsubscribe(subscription)
-        self._subscriptions = [Subscription(each.encode(), sink=self.receive, defers=True) for each in config.subjects]
+        self._subscriptions = [Subscription(s.encode(), sink=self.receive, stores=True) for s in config.subjects]
         direct = DirectGet(self.engine, self.account, self.replica.stream, self.lose).receive
         if config.allow_direct:
             self._subscriptions += read_directly(self.name, direct)
@@ -303,6 +303,8 @@ class StreamHost(SweptStream):
             return False
         if not self.replica.stream.config.no_ack:
             self._acks.expect(index, publishers)
+        if self.engine.router.trace is not None and isinstance(entry, Publish):
+            self._answers[index] = self.engine.router.trace.expect_outcome(self.name, entry.subject)
         self.drain()
         return True
 
@@ -310,7 +312,7 @@ class StreamHost(SweptStream):
         """Store a message that needs individual handling, checking the storage limits first if ``is_due`` is true."""
         if published.header_size:
             block = published.headers()
-            kept = as_stored(self._scheduler.with_known_zone(block))
+            kept = as_stored(self._scheduler.with_known_zone(block), is_traced=self.engine.router.trace is not None)
             published = published if kept == block else published.with_headers(kept)
         subject, reply = self.stored_as(published.subject), published.reply
         trace = self.engine.router.trace
@@ -510,8 +512,6 @@ class StreamHost(SweptStream):
 
     def _applied(self, index: int, entry: GroupEntry, outcome: GroupOutcome) -> None:
         if isinstance(entry, Publish):
-            if self.engine.router.trace is not None:
-                self.engine.router.trace.note_outcome(self.name, entry.subject, outcome)
             self._on_outcomes(index, [outcome])
         elif isinstance(entry, Publishes):
             assert isinstance(outcome, PublishOutcomes)
@@ -660,13 +660,13 @@ class StreamHost(SweptStream):
         self.replica.terminated.clear()
 
 
-def as_stored(block: bytes) -> bytes:
+def as_stored(block: bytes, *, is_traced: bool = False) -> bytes:
     """Remove the status, the request info header and message tracing from headers that will be stored.
 
     Rule STR-PUB-004 covers the removal of the status, and rule PRO-ACC-003 covers the request info header.
     """
     block = without_request_info(block)
-    if block.find(message_trace.DEST) >= 0:
+    if is_traced or headers.has(block, message_trace.DEST):
         block = message_trace.without_trace(block)
     if not block or block.startswith(headers.VERSION_LINE):
         return block

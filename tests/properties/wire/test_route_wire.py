@@ -30,7 +30,7 @@ from refjs.cluster.messages import (
     PeerMessage,
     ServerStatus,
 )
-from refjs.engine.router import RouteTo
+from refjs.engine.router import RouteTo, TracedHop
 from refjs.raft.messages import AppendEntries, Entry, EntryKind, VoteReply
 from refjs.storage.codec import CorruptData
 from refjs.types.message import Message
@@ -42,6 +42,9 @@ names = st.text(max_size=8)
 servers = names.map(ServerId)
 subjects = st.lists(st.sampled_from([b"a", b"bb", b"*"]), min_size=1, max_size=3).map(b".".join)
 interest = st.lists(st.builds(PeerInterest, names, subjects, st.binary(max_size=4)), max_size=4)
+leaves = st.dictionaries(names, st.integers(1, 9), min_size=1, max_size=2).map(lambda found: tuple(found.items()))
+of_leaves = st.lists(st.builds(PeerInterest, names, subjects, st.just(b""), st.integers(0, 2), leaves), max_size=2)
+any_interest = st.builds(list.__add__, interest, of_leaves)
 
 
 @st.composite
@@ -53,7 +56,17 @@ def routed(draw: st.DrawFn) -> RouteTo:
     target, seen, reply = draw(subjects), draw(subjects), draw(st.binary(max_size=6))
     message = Message(seen, reply, header_size, body)
     message.target = target
-    return RouteTo(draw(names), draw(names), message, queues)
+    sent = RouteTo(draw(names), draw(names), message, queues)
+    sent.leaf_cluster = draw(st.just("") | names)
+    return sent
+
+
+@st.composite
+def traced(draw: st.DrawFn) -> RouteTo:
+    """A traced message with its deliveries."""
+    whole = draw(routed())
+    whole.leaf_cluster, whole.traced = "", TracedHop(draw(names), draw(st.lists(routed(), max_size=2)))
+    return whole
 
 
 @st.composite
@@ -81,11 +94,12 @@ scopes = st.builds(HandoverScope, names, st.lists(subjects, max_size=2), st.list
 replies = st.builds(VoteReply, servers, servers, numbers, st.booleans(), st.booleans(), st.booleans())
 messages: st.SearchStrategy[PeerMessage] = st.one_of(
     routed(),
+    traced(),
     st.builds(GroupMessage, names, st.one_of(appends(), replies)),
-    st.builds(InterestUpdate, servers, numbers, numbers, interest, interest),
+    st.builds(InterestUpdate, servers, numbers, numbers, any_interest, interest),
     st.builds(InterestHeartbeat, servers, numbers, numbers),
     st.builds(InterestRequest, servers),
-    st.builds(InterestSnapshot, servers, numbers, numbers, interest),
+    st.builds(InterestSnapshot, servers, numbers, numbers, any_interest),
     statuses,
     st.builds(LeaderQuery, servers, numbers, names, names),
     st.builds(LeaderReply, servers, numbers, st.lists(st.tuples(names, st.binary(max_size=8)), max_size=3)),

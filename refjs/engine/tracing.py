@@ -1,0 +1,91 @@
+"""The beginning and the end of a message trace on one server, and traced messages on routes (PRO-TRC-001, 002).
+
+A server applies stream imports before it routes a message, so a peer can be owed one delivery for each importing
+account. A trace shows a single hop to that peer, and the peer's trace shows the imports. ``end`` therefore combines the
+deliveries for each peer into one routed message, and ``receive`` takes them apart.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+
+from refjs.account.account import Account
+from refjs.engine import message_trace
+from refjs.engine.engine import Engine
+from refjs.engine.message_trace import ALWAYS, HOP, NOT_FOLLOWED, NOT_SUPPORTED, ROUTE, MessageTrace, Party
+from refjs.engine.router import RouteTo, TracedHop
+from refjs.subject.grammar import is_publishable
+from refjs.types.capability import Capability
+from refjs.types.message import Message
+from refjs.types.units import Subject
+from refjs.wire import headers
+
+
+def destination(engine: Engine, account: Account, block: bytes, *, continues: bool = False) -> Subject:
+    """Return the subject for the trace of a message with the headers ``block``, or empty bytes if it is not traced.
+
+    If the message came from another server (``continues``) that has traced it, sampling does not apply again.
+    """
+    config = account.config
+    is_sampled = config.trace_sampling >= ALWAYS or (continues and headers.has(block, HOP))
+    is_sampled = is_sampled or engine.rng.below(ALWAYS) < config.trace_sampling
+    return message_trace.destination(block, config.trace_dest if is_sampled else "")
+
+
+def begin(engine: Engine, account: Account, target: Subject, block: bytes, size: int) -> MessageTrace:
+    """Start tracing the next message, and publish its trace on ``target`` in ``account`` after ``end``."""
+    router = engine.router
+    router.propose_deferred()  # Earlier messages must not appear in this message's trace.
+    router.trace = trace = MessageTrace(target, block, size, engine.now, partial(_publish, engine, account))
+    return trace
+
+
+def end(engine: Engine) -> None:
+    """End the current trace, and send the traced message to the cluster servers that need it."""
+    router = engine.router
+    trace, router.trace = router.trace, None
+    if trace is None:
+        return
+    hops, router.traced_hops = router.traced_hops, {}
+    for routed in hops.values():
+        _route(engine, trace, routed)
+    trace.finish()
+
+
+def receive(engine: Engine, account: Account, routed: RouteTo, hop: TracedHop) -> None:
+    """Deliver and trace a traced message from another cluster server."""
+    message, router = routed.message, engine.router
+    block = message.headers()
+    trace = begin(engine, account, destination(engine, account, block, continues=True), block, len(message.body))
+    trace.arrived(Party(ROUTE, engine.hooks.route_id(hop.sender), hop.sender), account.name, message.target)
+    for part in hop.parts:
+        receiver = engine.accounts.get(part.account)
+        if receiver is account and part.message.target == message.target:
+            router.receive_routed(account, part)
+        elif receiver is not None:
+            trace.enter_import(account, message.target, receiver.name, part.message.target)
+            router.receive_routed(receiver, part)
+            trace.leave_import()
+    end(engine)
+
+
+def _route(engine: Engine, trace: MessageTrace, routed: RouteTo) -> None:
+    """Record the hop to a peer and queue the message. A peer that cannot trace never gets a trace-only message."""
+    hop, router = routed.traced, engine.router
+    assert hop is not None, "the router collects only traced messages"
+    receiver = Party(ROUTE, engine.hooks.route_id(routed.peer), routed.peer)
+    if not engine.cluster_view.understands(routed.peer, Capability.MESSAGE_ORIGIN):
+        trace.forwarded(receiver, error=NOT_SUPPORTED if trace.only else NOT_FOLLOWED)
+        if not trace.only:
+            router.routed += hop.parts
+        return
+    number = trace.forwarded(receiver)
+    hop.sender = engine.options.server_name
+    for each in [routed, *hop.parts]:
+        each.message = message_trace.with_hop(each.message, number)
+    router.routed.append(routed)
+
+
+def _publish(engine: Engine, account: Account, trace: MessageTrace) -> None:
+    if is_publishable(trace.target):
+        engine.router.post_message(account, Message(trace.target, b"", 0, trace.message(engine.hooks.describe())))
