@@ -307,20 +307,31 @@ class ConsumerModel(Model[State]):
 SCOPES: Final = (
     Scope("explicit: two messages, three deliveries"),
     Scope("room: three messages, max_ack_pending of two", messages=3, sends_max=3, max_ack_pending=2, time_max=3),
-    Scope("give up: two deliveries, with terminations", max_deliver=2, time_max=3, terminates=True),
+    Scope(
+        "give up: a client can terminate a message, and max_deliver is 2", max_deliver=2, time_max=3, terminates=True
+    ),
     Scope("once: one delivery per message", max_deliver=1, sends_max=2),
     Scope("in progress: two deliveries", extends=True, sends_max=2),
-    Scope("ack all: three messages, three deliveries", messages=3, acks=AckPolicy.ALL),
+    Scope("ack all: one ack covers all earlier messages, in three deliveries", messages=3, acks=AckPolicy.ALL),
     Scope("deletions: two deliveries", deletes=True, sends_max=2),
     Scope("work queue: two deliveries", max_deliver=2, time_max=3, terminates=True, retention=Retention.WORK_QUEUE),
     Scope(
-        "interest: two consumers, no ack timeouts", consumers=2, sends_max=2, time_max=0, retention=Retention.INTEREST
+        "interest: two consumers share a stream, and no ack wait expires",
+        consumers=2,
+        sends_max=2,
+        time_max=0,
+        retention=Retention.INTEREST,
     ),
 )
 LARGE_SCOPES: Final = (
-    Scope("in progress: three deliveries, six ticks", extends=True, time_max=6),
+    Scope("in progress: a client can extend the ack wait of three deliveries", extends=True, time_max=6),
     Scope("deletions: three deliveries", deletes=True),
-    Scope("interest: two consumers, two ack timeouts", consumers=2, sends_max=2, retention=Retention.INTEREST),
+    Scope(
+        "interest: two consumers share a stream, and two ack waits can expire",
+        consumers=2,
+        sends_max=2,
+        retention=Retention.INTEREST,
+    ),
 )
 MUTANTS: Final = (
     Scope("an ack timeout counts as an ack", mutant="settles on timeout"),

@@ -399,30 +399,35 @@ _TWO: Final = Asking("two", 2, expires=TICK)
 _NO_WAIT: Final = Asking("no_wait", 1, no_wait=True)
 
 SCOPES: Final = (
-    Scope("turns: a plain, an expiring and a no_wait request", "none", (_ONE, _TWO, _NO_WAIT)),
+    Scope("turns: a plain, an expiring and a no_wait pull request take turns", "none", (_ONE, _TWO, _NO_WAIT)),
     Scope("room: max_ack_pending of one, with naks", "none", (_ONE, _TWO), capacity=1, refuses=True),
-    Scope("pauses: an expiring request for two messages", "none", (_TWO,), pauses=True),
+    Scope("pauses: the consumer can pause while a pull request for two messages waits", "none", (_TWO,), pauses=True),
     Scope(
-        "overflow: requests with and without a threshold",
+        "overflow: pull requests with and without a backlog threshold compete",
         "overflow",
         (_ONE, Asking("backlog", 1, min_pending=2), Asking("late", 2, min_ack_pending=1, expires=TICK)),
     ),
     Scope(
-        "prioritized: one request for each of three priorities",
+        "prioritized: three pull requests with different priorities compete",
         "prioritized",
         (Asking("first", 2), Asking("second", 2, priority=1), Asking("third", 2, priority=2, expires=TICK)),
     ),
     Scope(
-        "pinned: an expiring request and one from the pinned client",
+        "pinned: a pull request that expires competes with one from the pinned client",
         "pinned_client",
         (_TWO, Asking("again", 1, pin="pinned")),
     ),
 )
 LARGE_SCOPES: Final = (
     replace(SCOPES[0], name="turns, with naks", refuses=True),
-    Scope("pauses: a plain request and an expiring request", "none", (_ONE, _TWO), pauses=True),
     Scope(
-        "pinned: three requests, one from the pinned client",
+        "pauses: the consumer can pause while two pull requests wait, and one expires",
+        "none",
+        (_ONE, _TWO),
+        pauses=True,
+    ),
+    Scope(
+        "pinned: three pull requests compete, and one comes from the pinned client",
         "pinned_client",
         (Asking("two", 2), Asking("other", 1, expires=TICK), Asking("again", 1, pin="pinned")),
     ),

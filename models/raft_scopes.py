@@ -28,15 +28,28 @@ _STORE: Final = Scope("", stored=True, slow_sync=True)
 """Shared settings for the scopes that test the production log store against partial loss of unsynced writes."""
 SCOPES: Final = (
     Scope("log: two terms, two entries", crash=False),
-    Scope("crash: two terms, one entry, power failures", log_max=1),
-    Scope("disk: one term, two entries, asynchronous fsyncs", terms_max=1, slow_sync=True),
+    Scope("crash: servers lose power during two terms with one entry", log_max=1),
+    Scope("disk: each fsync takes time during one term with two entries", terms_max=1, slow_sync=True),
     Scope("pre-vote: one term, two entries", terms_max=1, crash=False, prevote=True),
-    Scope("damage: elections by a and then b; a log is lost", log_max=1, crash=False, damage=True, candidates="ab"),
-    Scope("joining: two terms; c joins a and b", members="ab", changes=("abc",), crash=False),
-    Scope("leaving: elections by a and then b; c leaves", changes=("ab",), crash=False, candidates="ab"),
-    Scope("two at once: elections by a and then b; a removes both peers", changes=("a",), crash=False, candidates="ab"),
     Scope(
-        "four terms: a and b alternate as candidates; entries reach only c",
+        "damage: servers a and b campaign in turn, and one server loses its log",
+        log_max=1,
+        crash=False,
+        damage=True,
+        candidates="ab",
+    ),
+    Scope("joining: server c joins servers a and b during two terms", members="ab", changes=("abc",), crash=False),
+    Scope(
+        "leaving: servers a and b campaign in turn, and server c leaves", changes=("ab",), crash=False, candidates="ab"
+    ),
+    Scope(
+        "two at once: servers a and b campaign in turn, and server a removes both peers",
+        changes=("a",),
+        crash=False,
+        candidates="ab",
+    ),
+    Scope(
+        "four terms: servers a and b campaign in turn, and their entries reach only server c",
         terms_max=4,
         log_max=1,
         batch=1,
@@ -45,7 +58,7 @@ SCOPES: Final = (
         fed="c",
     ),
     Scope(
-        "window: a is elected with pre-votes; three pipelined entries",
+        "window: server a is elected with pre-votes and sends three entries without waiting",
         terms_max=1,
         log_max=3,
         batch=1,
@@ -54,14 +67,39 @@ SCOPES: Final = (
         prevote=True,
         candidates="a",
     ),
-    Scope("loss: two terms, one entry, a log is lost", log_max=1, crash=False, damage=True),
-    Scope("snapshots: elections by a and then b; power failures", log_max=1, candidates="ab", compacts=True, part=24),
-    Scope("late snapshots: a leads; three entries", terms_max=1, log_max=3, crash=False, candidates="a", compacts=True),
-    Scope("slow snapshots: a leads; power failures", terms_max=1, candidates="a", compacts=True, slow_sync=True),
-    replace(_STORE, name="store: one term, one entry", terms_max=1, log_max=1),
-    replace(_STORE, name="compacted store: a leads; two entries", terms_max=1, candidates="a", compacts=True),
+    Scope("loss: a server loses its log during two terms with one entry", log_max=1, crash=False, damage=True),
     Scope(
-        "state elsewhere: elections by a and then b",
+        "snapshots: servers a and b campaign in turn, send snapshots and lose power",
+        log_max=1,
+        candidates="ab",
+        compacts=True,
+        part=24,
+    ),
+    Scope(
+        "late snapshots: server a leads with three entries, and snapshots can arrive late",
+        terms_max=1,
+        log_max=3,
+        crash=False,
+        candidates="a",
+        compacts=True,
+    ),
+    Scope(
+        "slow snapshots: server a leads, and servers lose power during a snapshot transfer",
+        terms_max=1,
+        candidates="a",
+        compacts=True,
+        slow_sync=True,
+    ),
+    replace(_STORE, name="store: one term, one entry", terms_max=1, log_max=1),
+    replace(
+        _STORE,
+        name="compacted store: server a leads and compacts a log of two entries",
+        terms_max=1,
+        candidates="a",
+        compacts=True,
+    ),
+    Scope(
+        "state elsewhere: servers a and b campaign, and the state is kept outside the log",
         log_max=1,
         candidates="ab",
         compacts=True,
@@ -72,17 +110,50 @@ SCOPES: Final = (
 _BACK: Final = Scope("", eager=True, recovers=True, is_new_group=True)
 RECOVERIES: Final = (
     replace(_BACK, name="back: two terms, two entries", crash=False),
-    replace(_BACK, name="back from power failures: elections by a and then b; one entry", log_max=1, candidates="ab"),
-    replace(_BACK, name="back with pre-votes: one term, two entries", terms_max=1, crash=False, prevote=True),
-    replace(_BACK, name="back from the loss of a log: two terms, one entry", log_max=1, crash=False, damage=True),
-    replace(
-        _BACK, name="back from both: elections by a and then b; one entry", log_max=1, damage=True, candidates="ab"
-    ),
-    replace(_BACK, name="back when c joined: two terms", members="ab", changes=("abc",), crash=False),
-    replace(_BACK, name="back when c left: elections by a and then b", changes=("ab",), crash=False, candidates="ab"),
     replace(
         _BACK,
-        name="back by snapshots: elections by a and then b",
+        name="back from power failures: the group recovers after two elections and one entry",
+        log_max=1,
+        candidates="ab",
+    ),
+    replace(
+        _BACK,
+        name="back with pre-votes: the group recovers after one term and two entries",
+        terms_max=1,
+        crash=False,
+        prevote=True,
+    ),
+    replace(
+        _BACK,
+        name="back from the loss of a log: the group recovers after two terms and one entry",
+        log_max=1,
+        crash=False,
+        damage=True,
+    ),
+    replace(
+        _BACK,
+        name="back from both: the group recovers from a power failure and a lost log",
+        log_max=1,
+        damage=True,
+        candidates="ab",
+    ),
+    replace(
+        _BACK,
+        name="back when c joined: the group recovers after server c joins within two terms",
+        members="ab",
+        changes=("abc",),
+        crash=False,
+    ),
+    replace(
+        _BACK,
+        name="back when c left: the group recovers after server c leaves during two elections",
+        changes=("ab",),
+        crash=False,
+        candidates="ab",
+    ),
+    replace(
+        _BACK,
+        name="back by snapshots: the group recovers through snapshots after two elections",
         log_max=1,
         crash=False,
         candidates="ab",
@@ -91,9 +162,15 @@ RECOVERIES: Final = (
 )
 """Scopes that also check liveness: the Raft group must recover from every reachable state after faults stop."""
 LARGE_SCOPES: Final = (
-    Scope("three terms, two entries; a, b, then a campaigns", terms_max=3, crash=False, candidates="aba"),
+    Scope(
+        "three terms with two entries, in which servers a, b and a campaign", terms_max=3, crash=False, candidates="aba"
+    ),
     Scope("two terms, two entries, power fails at any time"),
-    Scope("three terms, two entries, power fails; a, b, then a campaigns", terms_max=3, candidates="aba"),
+    Scope(
+        "three terms with two entries and power failures, in which servers a, b and a campaign",
+        terms_max=3,
+        candidates="aba",
+    ),
 )
 
 

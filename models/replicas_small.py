@@ -323,14 +323,39 @@ def _without(servers: tuple[int, ...], server: int) -> tuple[int, ...]:
 
 
 SCOPES: Final = (
-    Scope("publishes: two messages, three attempts, two leader changes", publishes=3, sends=0, expiries=0, changes=2),
-    Scope("deliveries: one message delivered twice, two leader changes", ids=1, publishes=1, expiries=1, changes=2),
-    Scope("both: two messages, two deliveries, one leader change", sends=2, publishes=2, in_flight=1, expiries=0),
-    Scope("work queue: one message delivered twice", ids=1, publishes=1, retention=Retention.WORK_QUEUE),
+    Scope(
+        "publishes: two messages are sent in three attempts while the leader changes twice",
+        publishes=3,
+        sends=0,
+        expiries=0,
+        changes=2,
+    ),
+    Scope(
+        "deliveries: one message is delivered twice while the leader changes twice",
+        ids=1,
+        publishes=1,
+        expiries=1,
+        changes=2,
+    ),
+    Scope(
+        "both: two messages are published and delivered while the leader changes once",
+        sends=2,
+        publishes=2,
+        in_flight=1,
+        expiries=0,
+    ),
+    Scope("work queue: one message is delivered twice", ids=1, publishes=1, retention=Retention.WORK_QUEUE),
 )
 LARGE_SCOPES: Final = (
-    Scope("two messages delivered twice, one leader change"),
-    Scope("one message delivered three times, two leader changes", ids=1, publishes=1, sends=3, expiries=2, changes=2),
+    Scope("two messages are delivered twice while the leader changes once"),
+    Scope(
+        "one message is delivered three times while the leader changes twice",
+        ids=1,
+        publishes=1,
+        sends=3,
+        expiries=2,
+        changes=2,
+    ),
 )
 MUTANTS: Final = (
     (Scope(TOO_EARLY, mutant=TOO_EARLY), "P3"),

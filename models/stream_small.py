@@ -161,15 +161,26 @@ _OLD: Final = StreamConfig(max_msgs=2, duplicate_window=WINDOW)
 _NEW: Final = StreamConfig(max_msgs=2, max_msgs_per_subject=1, discard="new", duplicate_window=WINDOW)
 
 SCOPES: Final = (
-    Scope("old: at most two messages, discard old", _OLD, publishes=6, removes=True),
-    Scope("new: at most two messages and one per subject, discard new", _NEW, publishes=6, removes=True),
+    Scope("old: the stream keeps two messages and discards the oldest", _OLD, publishes=6, removes=True),
+    Scope(
+        "new: the stream rejects messages beyond two in total and keeps one per subject",
+        _NEW,
+        publishes=6,
+        removes=True,
+    ),
     Scope(
         "subjects: a second message on a subject is rejected",
         replace(_NEW, discard_new_per_subject=True),
         publishes=6,
         removes=True,
     ),
-    Scope("duplicates: two message IDs, a window of two ticks", _OLD, publishes=4, time_max=4, ids=("1", "2")),
+    Scope(
+        "duplicates: two message IDs are retried, and the duplicate window lasts two ticks",
+        _OLD,
+        publishes=4,
+        time_max=4,
+        ids=("1", "2"),
+    ),
     Scope("age: max_age of two ticks", StreamConfig(max_age=2 * TICK, duplicate_window=TICK), time_max=4, removes=True),
 )
 MUTANTS: Final = (

@@ -36,9 +36,9 @@ EXPECTED: Final = {
     "state elsewhere": (80_209, 627_156, 30),
 }
 EXPECTED_LARGE: Final = {
-    "three terms, two entries; a, b, then a campaigns": (1_107_311, 6_445_218, 39),
+    "three terms with two entries, in which servers a, b and a campaign": (1_107_311, 6_445_218, 39),
     "two terms, two entries, power fails at any time": (5_596_905, 43_455_388, 36),
-    "three terms, two entries, power fails; a, b, then a campaigns": (14_853_172, 121_582_038, 42),
+    "three terms with two entries and power failures, in which servers a, b and a campaign": (14_853_172, 121_582_038, 42),
 }
 SNAPSHOT_FAULTS: Final = (
     ("a snapshot lacks its last entry", "snapshots", "R5"),

@@ -156,7 +156,7 @@ class Ledger:
             there = {seq: known for seq, known in account.unanswered.items() if seq in store}
             if config.retention is not Retention.LIMITS and not may_go and len(there) < len(account.unanswered):
                 gone = tuple([seq for seq in account.unanswered if seq not in there])
-                yield f"unanswered messages of {name} that are there", "none", gone
+                yield f"set of unacknowledged messages of {name} that the stream has removed", "none", gone
             yield from _compared(consumer, there)
 
     def _read(self, entry: Entry) -> None:
@@ -205,7 +205,7 @@ def _compared(consumer: Consumer, there: dict[Seq, _Delivery]) -> Iterator[Diffe
     pending = dict(consumer.pending.items())
     mine, theirs = sorted({*pending, *consumer.exhausted}), sorted(there)
     if mine != theirs:
-        yield f"unanswered messages of {consumer.name}", tuple(mine), tuple(theirs)
+        yield f"set of unacknowledged messages of {consumer.name}", tuple(mine), tuple(theirs)
         return
     due = set(consumer.pending.due())
     for seq, known in there.items():

@@ -64,7 +64,11 @@ def check_leaks(history: History, server: str, disk: SimDisk, core: Broker | Nod
 
 def _left_on_disk(disk: SimDisk, folders: list[str]) -> list[str]:
     needed = (*folders, f"{META}/", LEFT, "meta")
-    return [f"the file {name}, of no stream that it has" for name in disk.list("") if not name.startswith(needed)][:1]
+    return [
+        f"the file {name}, which belongs to none of its streams"
+        for name in disk.list("")
+        if not name.startswith(needed)
+    ][:1]
 
 
 def _erased(disk: SimDisk, texts: list[str]) -> list[str]:
@@ -91,11 +95,11 @@ def _wasted(disk: SimDisk, host: StreamHost) -> Iterator[str]:
             yield f"{kept} bytes of {segments.name(number)}, of which {needed} are in use"
     files = disk.files(segments.name(0).rpartition("/")[0] + "/")
     for name in sorted(files.keys() - {segments.name(number) for number in (*believed, segments.number)})[:1]:
-        yield f"the file {name}, of which nothing is needed"
+        yield f"the file {name}, although it needs none of the data in it"
     sizes, in_use = [len(data) for data in files.values()], sum(used.values()) + _STATE * len(used)
     usual = group_bodies.WASTE_MAX // 2 if isinstance(store.body_store, GroupBodies) else stream_log.SEGMENT_MIN
     if sum(sizes) > _IN_USE * in_use + _SPARE * max([usual, *sizes]):
-        yield f"{sum(sizes)} bytes in {len(sizes)} segments of {host.name}, for {in_use} that are in use"
+        yield f"{sum(sizes)} bytes in {len(sizes)} segments of {host.name}, although only {in_use} bytes are in use"
     if not store.discarded.is_empty():
         yield f"purged messages of {host.name} in memory"
 
@@ -114,7 +118,7 @@ def _left_in_memory(core: Broker | Node, hosts: list[StreamHost]) -> list[str]:
             if id(each) in seen or isinstance(each, _NOT_ENTERED) or _is_idle(each):
                 continue
             if isinstance(each, _STATES) and id(each) not in needed:
-                return [f"a {type(each).__name__} that is gone in memory, and {by} refers to it"]
+                return [f"a deleted {type(each).__name__} in memory, because {by} still refers to it"]
             seen[id(each)] = each, by
             ahead.append(each)
     return []

@@ -82,7 +82,7 @@ def test_a_deleted_stream_that_stays_in_memory_is_objected_to(monkeypatch: pytes
 
     found = findings(run(SCENARIOS["concurrent_admin"], 1, MEDDLING))
 
-    assert any("StreamHost that is gone in memory, and Engine refers to it" in each for each in found)
+    assert any("deleted StreamHost in memory, because Engine still refers to it" in each for each in found)
 
 
 @pytest.mark.parametrize("servers", [1, 3])
