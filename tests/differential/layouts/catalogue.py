@@ -48,6 +48,8 @@ class Layout:
     leaves: int = 0
     auth: Auth = Auth.CONFIGURED
     domains: bool = False
+    replicated: bool = False
+    """Whether a stream has three replicas unless the test sets the number."""
     mix: Mix = Mix.NONE
     restart: Restart = Restart.NONE
 
@@ -55,11 +57,14 @@ class Layout:
     def name(self) -> str:
         """The name in test IDs, such as ``cluster-callout`` or ``hub3-leaf1-domains-natshub-restart-all``."""
         shape = f"hub{self.hubs}-leaf{self.leaves}" if self.leaves else "cluster" if self.hubs > 1 else "standalone"
-        return "-".join(filter(None, (shape, self.auth, "domains" * self.domains, self.mix, self.restart)))
+        options = ("domains" * self.domains, "replicated" * self.replicated)
+        return "-".join(filter(None, (shape, self.auth, *options, self.mix, self.restart)))
 
     @property
     def family(self) -> str:
-        """``standalone``, ``cluster``, ``operator``, ``callout`` or ``leaf``."""
+        """``standalone``, ``cluster``, ``operator``, ``callout``, ``leaf`` or ``replicated``."""
+        if self.replicated:
+            return "replicated"
         return "leaf" if self.leaves else self.auth.partition("-")[0] or self.name.partition("-")[0]
 
     @property
@@ -74,10 +79,10 @@ class Layout:
 
 
 STANDALONE: Final = Layout()
-CLUSTER: Final = Layout(3)
 LAYOUTS: Final = (
     STANDALONE,
     *(Layout(3, auth=auth, restart=restart) for auth, restart in product(Auth, Restart)),
+    *(Layout(3, replicated=True, restart=restart) for restart in Restart),
     *(
         Layout(hubs, leaves, domains=domains, mix=mix, restart=restart)
         for hubs, leaves, domains, restart, mix in product(
@@ -88,6 +93,7 @@ LAYOUTS: Final = (
 """All layouts, in an order in which consecutive ones can share running servers."""
 
 FAMILIES: Final = ("standalone", "cluster", "operator", "callout", "leaf")
+"""The families of a test that does not name its own."""
 
 
 def chosen(test: str, families: Sequence[str] = FAMILIES, ci: str = "") -> list[Layout]:

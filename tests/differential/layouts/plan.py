@@ -24,6 +24,10 @@ Settings: TypeAlias = dict[str, Any]
 
 _CONNECT: Final = re.compile(rb"^CONNECT (\{.*\})(?=\r\n)", re.MULTILINE)
 _API_REQUEST: Final = re.compile(rb"^(H?PUB \$JS\.)(?=API\.)", re.MULTILINE)
+_STREAM_CONFIG: Final = re.compile(
+    rb'^(PUB \$JS\.API\.STREAM\.(?:CREATE|UPDATE)\.\S+ \S+) (\d+)\r\n\{(?=")', re.MULTILINE
+)
+_REPLICAS: Final = b'"num_replicas":3,'
 _SECURITY: Final = ("accounts", "authorization", "no_auth_user", "system_account", "mappings")
 
 
@@ -105,7 +109,9 @@ class Plan:
         )
 
     def rewrite(self, position: Position, data: bytes) -> bytes:
-        """Adapt what a client sends: it logs in with a JWT in operator mode, and names the hub's domain on a leaf."""
+        """Adapt what a client sends: add replicas to a stream, a JWT to a login, or the hub's domain to a request."""
+        if self._layout.replicated:
+            return _STREAM_CONFIG.sub(_with_replicas, data)
         if self._translates_logins:
             return _CONNECT.sub(self._with_jwt, data)
         return _API_REQUEST.sub(rb"\1hub.", data) if position.is_leaf and self._layout.domains else data
@@ -174,6 +180,11 @@ class Plan:
         if found is not None:
             options["jwt"] = claims.bearer_token(*found)
         return b"CONNECT " + json.dumps(options).encode()
+
+
+def _with_replicas(request: re.Match[bytes]) -> bytes:
+    """Insert the number of replicas as the first field, so that a number that the test sets overrides it."""
+    return b"%b %d\r\n{%b" % (request[1], int(request[2]) + len(_REPLICAS), _REPLICAS)
 
 
 def _plain(value: Value) -> Any:  # noqa: ANN401 - any value of a configuration file

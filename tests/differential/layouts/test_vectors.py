@@ -10,7 +10,6 @@ from refjs.conform import corpus
 from refjs.conform.check_server import link_factory
 from refjs.conform.interpreter import Failure, VectorRun
 from refjs.conform.run import token_of
-from tests.differential.layouts.catalogue import FAMILIES
 from tests.differential.layouts.deployment import Deployment
 from tests.differential.layouts.pool import Servers
 from tests.released_server import followed
@@ -28,7 +27,7 @@ def _failures(deployment: Deployment, entry: corpus.Entry) -> list[Failure]:
     return run.failures
 
 
-@pytest.mark.layouts(*FAMILIES[1:])
+@pytest.mark.layouts("cluster", "replicated", "operator", "callout", "leaf")
 @pytest.mark.parametrize("entry", ENTRIES, ids=lambda entry: entry.path)
 def test_vector(servers: Servers, entry: corpus.Entry) -> None:
     """refjs meets every expectation of a vector that nats-server meets in the same layout."""
