@@ -3,19 +3,22 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Callable, Iterable, Mapping
-from contextlib import nullcontext
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
 from refjs.conform import corpus
+from refjs.conform.access import access_of
 from refjs.conform.inprocess import in_process
+from refjs.conform.levels import Level
 from refjs.conform.limits import MAX_JOBS
 from refjs.conform.link import Link, SocketLink, TargetError, parse_url
 from refjs.conform.owned.server_pool import ServerPool
 from refjs.conform.redaction import public_target, public_url
 from refjs.conform.releases import named
 from refjs.conform.run import LinkFactory, Report, run, strictly
+from refjs.conform.survey import Survey, survey
 from refjs.conform.vector import VectorError
 from refjs.types.profile import DEFAULT
 from refjs.types.profile import profile as profile_of_release
@@ -91,12 +94,10 @@ def check_server(  # noqa: PLR0913 (many independent options)
     """
     salt = secrets.token_hex(8)
     judge_by = None if release is None else _release(release)
-    with nullcontext() if start is None else ServerPool(start, url) as pool:
-        address = url if pool is None else pool.url
-        assert address is not None, "a target has a URL or a start command"
+    with reached(url, start) as (connect, pool):
         return run(
             name or public_target(url, start),
-            link_factory(address),
+            connect,
             entries,
             salt=salt,
             jobs=jobs,
@@ -106,6 +107,31 @@ def check_server(  # noqa: PLR0913 (many independent options)
             more=more,
             on_done=on_done,
         )
+
+
+def survey_server(
+    url: str | None,
+    start: str | None,
+    release: str | None,
+    wanted: Collection[Level] = (),
+    baseline: Mapping[str, str] | None = None,
+) -> Survey:
+    """Find out which levels the server has. ``wanted`` holds the levels that it must have."""
+    judge_by = None if release is None else _release(release)
+    with reached(url, start) as (connect, pool):
+        is_cluster = pool is None and not str(url).startswith(IN_PROCESS) and len(access_of(str(url)).addresses) > 1
+        return survey(connect, pool=pool, release=judge_by, wanted=wanted, is_cluster=is_cluster, baseline=baseline)
+
+
+@contextmanager
+def reached(url: str | None, start: str | None) -> Iterator[tuple[LinkFactory, ServerPool | None]]:
+    """Start the server if there is a start command. Yield a function that links to the server, and the server pool."""
+    if start is None:
+        assert url is not None, "a target has a URL or a start command"
+        yield link_factory(url), None
+        return
+    with ServerPool(start, url) as pool:
+        yield link_factory(pool.url), pool
 
 
 def _release(text: str) -> str:

@@ -17,12 +17,13 @@ from typing import TYPE_CHECKING, Any, Final, NoReturn, TypeAlias
 from rich.console import Console
 
 from refjs.conform import corpus, report
-from refjs.conform.check_server import IN_PROCESS, check_server, link_factory
+from refjs.conform.check_server import IN_PROCESS, check_server, reached, survey_server
+from refjs.conform.flags import URL_HELP, add_shared_flags, target_of
 from refjs.conform.hunting import command as hunting_command
 from refjs.conform.hunting import trace_command
+from refjs.conform.levels import level_of_vector
 from refjs.conform.limits import MAX_JOBS, whole_number
 from refjs.conform.link import TargetError
-from refjs.conform.owned.server_pool import ServerPool
 from refjs.conform.redaction import Secrets, public_target, public_url, public_words
 from refjs.conform.releases import named
 from refjs.conform.report import counted
@@ -31,6 +32,8 @@ from refjs.conform.reports.as_vector import id_of
 from refjs.conform.reports.baseline import BaselineError
 from refjs.conform.reports.output import add_report_flags, write_reports
 from refjs.conform.run import LOST, Report, Verdict, probe
+from refjs.conform.selection import Selection
+from refjs.conform.survey import Survey
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.trace import TraceError
 from refjs.conform.vector import VectorError
@@ -59,7 +62,11 @@ examples:
   refjs conform run nats://127.0.0.1:4222
   refjs conform run nats://127.0.0.1:4222 --vector 'consumers/*' --requirement CON-ACK-005
   refjs conform run nats://127.0.0.1:4222 --json verdicts.json --junit verdicts.xml
+  refjs conform run nats://127.0.0.1:4222 --level core,headers --markdown score.md --badge score.svg
+  refjs conform run tls://localhost:4222 --tlsca ca.pem --creds user.creds
+  refjs conform run nats://127.0.0.1:4222,nats://127.0.0.1:4223,nats://127.0.0.1:4224
   refjs conform run --start 'nats-server -c {config}'
+  refjs conform run --start 'my-server --config {config.toml:./adapter.py}'
   refjs conform run --start 'nats-server -js -p {port} -sd {store}'
   refjs conform run in-process
   refjs conform run in-process:2.12.0
@@ -79,13 +86,14 @@ examples:
 _START_HELP: Final = (
     "start the server with COMMAND, so that vectors can restart, kill and reconfigure it. In COMMAND, {port}, {store}"
     " and {config} are replaced with a port, a storage directory and a nats-server configuration file. URL is optional"
-    " if COMMAND has {port} or {config}"
+    " if COMMAND has {port} or {config}. With {config:ADAPTER}, the command ADAPTER converts the settings from JSON to"
+    " the server's own format"
 )
 _AS_HELP: Final = (
     "check against the intended behaviour of this nats-server release or release line, such as 2.12 (default: the"
     " release that the server reports, or the newest one if it reports an unknown version)"
 )
-_URL_HELP: Final = "nats://[user:password@]host:port, or in-process to test refjs itself"
+_URL_HELP: Final = f"{URL_HELP}; or in-process to test refjs itself"
 
 
 class UsageError(Exception):
@@ -115,6 +123,7 @@ def add_parser(subparsers: SubParsers) -> None:
     _add_choice(running)
     running.add_argument("--start", metavar="COMMAND", help=_START_HELP)
     add_report_flags(running)
+    add_shared_flags(running)
     running.add_argument("--list", action="store_true", help="list the selected vectors without running them")
     compare = _parser(commands, "compare", "run the vectors against several servers and compare", _COMPARE_EXAMPLES)
     compare.add_argument("urls", nargs="+", metavar="[NAME=]URL", help="a server, with an optional name for its column")
@@ -162,7 +171,7 @@ def run(args: argparse.Namespace) -> int:
         # Treat SIGTERM like Ctrl-C, so that any server that this command started is stopped.
         signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
-        for wanted in ("json", "junit", "html", "write_baseline"):
+        for wanted in ("json", "junit", "html", "write_baseline", "markdown", "badge"):
             _check_writable(getattr(args, wanted, None))
         return commands[args.conform_command](args, make_console())
     except (VectorError, UsageError, TraceError, BaselineError) as error:
@@ -194,13 +203,16 @@ def _run(args: argparse.Namespace, console: Console) -> int:
     if args.list:
         return _list(args, console)
     written = corpus.choose(corpus.read(args.file), args.vector, args.requirement)
+    args.url = target_of(args)
     if args.url is None and args.start is None:
         raise UsageError("Pass the server's URL, such as nats://127.0.0.1:4222, or a command with --start.")
     excused = baseline.read(args.baseline)
-    with Progress("Preparing vectors") as progress:
-        profile = _profile(args)
-        cases = _cases(args, profile)
-        _check_chosen(args, [*written, *cases])
+    with Progress("Detecting levels") as progress:
+        survey = _survey(args, excused)
+        profile = profile_of_release(survey.profile.checked_as)
+        written, decided = survey.split(written)
+        cases = _cases(args, profile, survey.selection)
+        _check_chosen(args, [*decided, *written, *cases])
         progress.update(description="Running vectors", total=len(written) + len(cases))
         with generated.writing(cases, profile) as (entries, by_id):
             verdicts = check_server(
@@ -210,9 +222,10 @@ def _run(args: argparse.Namespace, console: Console) -> int:
                 baseline=excused,
                 start=args.start,
                 release=profile.release,
-                more=entries,
+                more=survey.runnable(entries),
                 on_done=progress.advance,
             )
+        verdicts = survey.completed(verdicts, decided)
         progress.update(description="Grouping failures")
         deviations = baseline.deviations_for(verdicts, by_id, excused)
     target, secrets = public_target(args.url, args.start), Secrets.of(args.url, args.start)
@@ -226,24 +239,24 @@ def _run(args: argparse.Namespace, console: Console) -> int:
 def _list(args: argparse.Namespace, console: Console) -> int:
     with Progress("Listing vectors"):
         written = corpus.choose(corpus.read(args.file), args.vector, args.requirement)
+        written = [each for each in written if not args.level or level_of_vector(each.vector) in args.level]
+        cases = _cases(args, DEFAULT, Selection(wanted=frozenset(args.level)))
         lines = [f"{each.vector.id:18} {each.path:40} {each.vector.title}" for each in written]
-        lines += [f"{id_of(case):18} {case.name:40} {case.title}" for case in _cases(args, DEFAULT)]
+        lines += [f"{id_of(case):18} {case.name:40} {case.title}" for case in cases]
     _check_chosen(args, lines)
     console.print("\n".join(map(printable, lines)), soft_wrap=True)
     return MET
 
 
-def _profile(args: argparse.Namespace) -> Profile:
-    """Return the profile of the nats-server release whose behaviour the tested server must match.
-
-    The release profile also determines which test vectors are generated.
-    """
-    if args.release is not None:
-        return _named_release(args.release)
-    if args.start is None:
-        return generated.profile_for(probe(link_factory(args.url)).version)
-    with ServerPool(args.start, args.url) as pool:
-        return generated.profile_for(probe(link_factory(pool.url)).version)
+def _survey(args: argparse.Namespace, excused: Mapping[str, str]) -> Survey:
+    """Find out the server's release and levels. Vectors that the user has picked run whatever the levels are."""
+    release = None if args.release is None else _named_release(args.release).release
+    if not (args.file or args.vector or args.requirement):
+        return survey_server(args.url, args.start, release, args.level, excused)
+    if release is not None:
+        return Survey(corpus.Profile("", release, frozenset({"jetstream"})), frozenset(args.level))
+    with reached(args.url, args.start) as (connect, _):
+        return Survey(probe(connect, release), frozenset(args.level))
 
 
 def _named_release(text: str) -> Profile:
@@ -253,20 +266,22 @@ def _named_release(text: str) -> Profile:
         raise UsageError(f"{error}.") from error
 
 
-def _cases(args: argparse.Namespace, profile: Profile) -> list[Case]:
+def _cases(args: argparse.Namespace, profile: Profile, selection: Selection) -> list[Case]:
     """Return the generated test cases that the command-line options select.
 
     The expected results of generated cases come from refjs, so running them against the in-process refjs broker proves
     little. For the in-process target, generated cases therefore run only if ``--vector`` selects them.
     """
-    if args.file or (str(args.url).startswith(IN_PROCESS) and not args.vector):
+    if args.file or selection.is_empty or (str(args.url).startswith(IN_PROCESS) and not args.vector):
         return []
-    return generated.choose(args.vector, args.requirement, profile)
+    return [case for case in generated.choose(args.vector, args.requirement, profile) if selection.includes(case.trace)]
 
 
 def _check_chosen(args: argparse.Namespace, chosen: Sequence[object]) -> None:
     if not chosen:
-        raise UsageError(f"No vector matches {' '.join([*args.vector, *args.requirement])}.")
+        raise UsageError(
+            f"No vector matches {' '.join([*args.vector, *args.requirement, *getattr(args, 'level', ())])}."
+        )
 
 
 def _export(args: argparse.Namespace, console: Console) -> int:

@@ -53,9 +53,12 @@ class Profile:
     features: frozenset[str]
 
 
-def read(files: Iterable[Path] | None = None) -> list[Entry]:
-    """Load the vectors in ``files``, or all built-in vectors. Raise ``VectorError`` if a file is invalid."""
-    ours = files is None
+def read(files: Iterable[Path] | None = None, *, trusted: bool = False) -> list[Entry]:
+    """Load the vectors in ``files``, or all built-in vectors. Raise ``VectorError`` if a file is invalid.
+
+    With ``trusted``, the files are built-in vectors, which need no validation.
+    """
+    ours = trusted or files is None
     paths = sorted(VECTORS.glob("*/*.json")) if files is None else list(files)
     entries = [Entry(path.resolve().parent.name, path.stem, load(path, trusted=ours)) for path in paths]
     _check_unique(entries)
@@ -96,7 +99,7 @@ def profile_of(info: dict[str, object], release: str | None = None) -> Profile:
     If ``release`` is given, the server is checked against that release instead of the version in INFO.
     """
     version = str(info.get("version", ""))[:_LONGEST_VERSION]
-    features = frozenset(name for name in ("headers", "jetstream") if info.get(name))
+    features = frozenset(name for name in ("headers", "jetstream", "auth_required") if info.get(name))
     return Profile(version, release or meant_by(version), features)
 
 

@@ -20,6 +20,7 @@ from refjs.conform.frames import bytes_of, header_block_of, text_of
 from refjs.conform.imitation import Imitation, of_error_line
 from refjs.conform.limits import is_too_deep
 from refjs.conform.link import Link, TargetError
+from refjs.conform.login import AUTH_REQUIRED, with_credentials
 from refjs.conform.matching import ABSENT, Difference, PatternError, Scope, assign, fill, fill_text, match, show
 from refjs.conform.message import Received, brief, match_message
 from refjs.conform.redaction import REDACTED, Secrets
@@ -80,6 +81,8 @@ _FAILURES: Final = 20
 """A vector stops after this number of failures, not counting those that no client acts on."""
 TIMEOUT: Final = 5 * SECOND
 _ASK_AGAIN: Final = 50 * MILLISECOND
+_ROUTING: Final = 10 * SECOND
+"""The time that a cluster may take to form and to pass a subscription from one server to another."""
 _TRANSCRIPT_LINE: Final = 400
 
 
@@ -157,6 +160,8 @@ class VectorRun:
     _sessions: dict[str, Session] = field(default_factory=dict)
     _subscriptions: dict[str, Subscription] = field(default_factory=dict)
     _first: str = ""
+    _logs_in: bool = True
+    """Whether a CONNECT on a raw connection gets the target's credentials."""
     _sids: int = 0
     _order: Iterator[int] = field(default_factory=count)
     _secrets: Secrets = field(default_factory=Secrets)
@@ -164,7 +169,7 @@ class VectorRun:
     """The differences in the current step that no client acts on, and that therefore did not end the step."""
 
     def __post_init__(self) -> None:
-        self._secrets = Secrets(value for name, value in self.link.login.items() if name != "user")
+        self._secrets = Secrets(value for name, value in self.link.login.items() if name not in {"user", "nkey"})
 
     def run(self, vector: Vector) -> Failure | None:
         """Run the vector's main steps and its cleanup steps, and return the first failure.
@@ -176,6 +181,7 @@ class VectorRun:
         step saves.
         """
         self._first = vector.servers[0] if vector.servers else ""
+        self._logs_in = AUTH_REQUIRED not in vector.features
         try:
             self._do_all(vector.steps, "steps")
         except PatternError:  # An earlier failed step may have left a variable unset.
@@ -195,6 +201,17 @@ class VectorRun:
                 f"The target is not a NATS server: expected INFO, got {failed.difference.actual}."
             ) from failed
         return dict(json.loads(session.info))
+
+    def ask_login(self) -> str:
+        """Log in on a new connection. Return how the server refused the login, or an empty string if it did not."""
+        try:
+            self._connect(Connect(on="login", options={"verbose": False}))
+        except _StepFailedError as failed:
+            refusal = failed.difference.actual
+            return "" if refusal == NOTHING_RECEIVED else self._secrets.redact(refusal)
+        except ProtocolError:
+            pass  # The vectors report invalid protocol data.
+        return ""
 
     def _do_all(self, steps: list[Step], location: str) -> bool:
         """Run ``steps`` and return whether the vector can continue."""
@@ -262,13 +279,15 @@ class VectorRun:
             case Close():
                 self._close(step.on)
             case Send():
-                self._send(step.on, self._bytes(step))
+                self._send_raw(step.on, self._bytes(step))
             case Recv():
                 self._recv(step)
             case Closed():
                 self._closed(step)
             case Flush():
                 self._flush(step.on)
+                if step.peer:
+                    self._await_route(step.on, step.peer)
             case Wait():
                 self._wait(duration(step.time))
             case Restart() | Stop() | Start() | Reload():
@@ -294,12 +313,15 @@ class VectorRun:
         return session
 
     def _connect(self, step: Connect) -> None:
-        self._open(step, raw=False)
-        options = STANDARD_OPTIONS if step.options is None else fill(step.options, self.scope)
+        info = json.loads(self._open(step, raw=False).info)
+        # Like an official client, ask for headers only if the server offers them.
+        standard = STANDARD_OPTIONS | ({} if info.get("headers") else {"headers": False, "no_responders": False})
+        options = standard if step.options is None else fill(step.options, self.scope)
         assert isinstance(options, dict), "the schema requires an object"
-        hidden = dict.fromkeys(self.link.login, REDACTED)
+        credentials = self.link.credentials(step.on)
+        hidden = dict.fromkeys(credentials, REDACTED)
         self._note(f"{step.on} < ", client.connect(_json_bytes({**options, **hidden})))
-        self.link.send(step.on, client.connect(_json_bytes({**options, **self.link.login})))
+        self.link.send(step.on, client.connect(_json_bytes({**options, **credentials})))
         self._flush(step.on)
 
     def _operate(self, step: Operation) -> None:
@@ -337,6 +359,19 @@ class VectorRun:
             raise _StepFailedError(Difference("", "no error from the server", session.errors[0]))
         if session.pongs < wanted:
             raise _StepFailedError(Difference("", "PONG", _ended(session)))
+
+    def _await_route(self, conn: str, peer: str) -> None:
+        """Publish on ``peer`` until a new subscription on ``conn`` receives a message."""
+        inbox = bytes_of(f"_INBOX.{self.scope['u']}.{self._sids + 1}")
+        subscription, deadline = self._new_subscription(conn, ""), self.link.now() + _ROUTING
+        self._send(conn, client.sub(inbox, subscription.sid))
+        self._send(peer, client.pub(inbox, b""))
+        while not subscription.waiting:
+            if self.link.now() >= deadline:
+                raise _StepFailedError(Difference("", f"a message from the connection {peer}", NOTHING_RECEIVED))
+            self._until(lambda: bool(subscription.waiting), _ASK_AGAIN)
+            self.link.send(peer, client.pub(inbox, b""))
+        self._send(conn, client.unsub(subscription.sid))
 
     def _recv(self, step: Recv) -> None:
         session = self._session(step.on)
@@ -547,6 +582,13 @@ class VectorRun:
         self._session(conn)
         self._note(f"{conn} < ", data)
         self.link.send(conn, data)
+
+    def _send_raw(self, conn: str, data: bytes) -> None:
+        session = self._session(conn)
+        credentials = self.link.credentials(conn) if self._logs_in else {}
+        self._note(f"{conn} < ", with_credentials(session.unfinished, data, dict.fromkeys(credentials, REDACTED)))
+        self.link.send(conn, with_credentials(session.unfinished, data, credentials))
+        session.unfinished = (session.unfinished + data).rpartition(b"\n")[2][:_TRANSCRIPT_LINE]
 
     def _wait(self, time: Nanos) -> None:
         self._until(lambda: False, time)

@@ -6,30 +6,31 @@ way for a remote server and for an in-process broker in virtual time (see ``inpr
 
 from __future__ import annotations
 
+import json
 import selectors
 import socket
+import ssl
 import time
 from collections.abc import Mapping
+from itertools import cycle
 from typing import Final, NamedTuple, Protocol, final
-from urllib.parse import unquote, urlsplit
 
-from refjs.conform.redaction import public_url
-from refjs.conform.vector import Need, Operation
+from refjs.conform.access import Address, TargetError, access_of, parse_url
+from refjs.conform.vector import Need, Operation, Vector
 from refjs.types.units import SECOND, Nanos
+
+__all__ = ["CANNOT_CONNECT", "NOT_CHECKED", "Arrival", "Link", "SocketLink", "TargetError", "parse_url"]
 
 _READ_SIZE: Final = 1 << 18
 _CONNECT_SECONDS: Final = 5.0
 _SEND_SECONDS: Final = 10.0
-_DEFAULT_PORT: Final = 4222
 CANNOT_CONNECT: Final = "Cannot connect to"
 """The prefix of the error message for a failed connection.
 
 The ``hunt`` command looks for the prefix to detect a server crash.
 """
-
-
-class TargetError(Exception):
-    """The target is unreachable or is not a NATS server. The exception message is one sentence."""
+NOT_CHECKED: Final = "not run: the vector needs "
+"""The start of the skip reason for a vector that needs more control over the server than a link provides."""
 
 
 class Arrival(NamedTuple):
@@ -43,7 +44,19 @@ class Link(Protocol):
     """A set of named connections to one server, together with a clock."""
 
     login: Mapping[str, str] = {}
-    """The credentials to send in CONNECT, keyed by CONNECT field name."""
+    """The credentials that are the same on every connection, keyed by CONNECT field name."""
+
+    encrypted: bool = False
+    """Whether the connections use TLS."""
+
+    def credentials(self, _conn: str, /) -> Mapping[str, str]:
+        """Return the credentials to send in CONNECT on an open connection, including any signature."""
+        return self.login
+
+    def admit(self, vector: Vector) -> str:
+        """Prepare the link for ``vector``. Return why the vector cannot run, or an empty string if it can."""
+        need = vector.need
+        return "" if need is None or self.grants(need) else f"{NOT_CHECKED}{need}"
 
     def grants(self, _need: Need) -> bool:
         """Return whether this link supports the server operations that a vector needs."""
@@ -78,30 +91,71 @@ class Link(Protocol):
 
 @final
 class SocketLink(Link):
-    """A set of TCP connections to ``nats://[user:password@]host:port``, with blocking sockets and the real clock."""
+    """A set of TCP or TLS connections to the servers of a target URL, with blocking sockets and the real clock."""
 
     def __init__(self, url: str) -> None:
-        self._address = parse_url(url)
-        self.login = login_of(url)
+        self._access = access_of(url)
+        self.login = self._access.login
+        self.encrypted = self._access.tls is not None
+        self._named: Mapping[str, Address] = {}
+        self._signatures: dict[str, str] = {}
+        self._greetings: dict[str, bytes] = {}
+        """The INFO lines that ``open`` had to read, which ``arrivals`` has not returned yet."""
         self._sockets: dict[str, socket.socket] = {}
         self._selector = selectors.DefaultSelector()
 
-    def open(self, conn: str, server: str = "") -> None:
-        assert not server, "a socket link has only one server"
-        self.open_at(conn, self._address)
+    def credentials(self, conn: str, /) -> Mapping[str, str]:
+        return {**self.login, "sig": self._signatures[conn]} if conn in self._signatures else self.login
 
-    def open_at(self, conn: str, address: tuple[str, int]) -> None:
+    def admit(self, vector: Vector) -> str:
+        addresses = self._access.addresses
+        if not vector.servers or len(addresses) == 1:
+            return super().admit(vector)
+        if vector.operations:
+            return f"{NOT_CHECKED}{Need.RESTART}"
+        # Routing does not depend on the size of the cluster, but the placement of replicas does.
+        if "jetstream" in vector.features and len(addresses) != len(vector.servers):
+            return f"{NOT_CHECKED}{Need.CLUSTER} of {len(vector.servers)} servers"
+        self._named = dict(zip(vector.servers, cycle(addresses)))
+        return ""
+
+    def open(self, conn: str, server: str = "") -> None:
+        if server and server not in self._named:
+            raise TargetError(f"The vector does not declare a server named {server}.")
+        self.open_at(conn, self._named[server] if server else self._access.addresses[0])
+
+    def open_at(self, conn: str, address: Address) -> None:
         """Open a connection to the server at ``address`` instead of the server in the link's URL."""
         try:
-            sock = socket.create_connection(address, _CONNECT_SECONDS)
+            sock = self._set_up(conn, socket.create_connection(address, _CONNECT_SECONDS), address[0])
         except (OSError, UnicodeError) as error:
             host, port = address
-            reason = error.strerror or error if isinstance(error, OSError) else "invalid host name"
-            raise TargetError(f"{CANNOT_CONNECT} {host}:{port}: {reason}.") from error
-        sock.settimeout(_SEND_SECONDS)
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            raise TargetError(f"{CANNOT_CONNECT} {host}:{port}: {_reason(error)}.") from error
         self._sockets[conn] = sock
         self._selector.register(sock, selectors.EVENT_READ, conn)
+
+    def _set_up(self, conn: str, sock: socket.socket, host: str) -> socket.socket:
+        """Start TLS and sign the server's nonce, if the target needs that. Both depend on the server's INFO."""
+        tls, sign = self._access.tls, self._access.sign
+        try:
+            sock.settimeout(_SEND_SECONDS)
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            if tls is None and sign is None:
+                return sock
+            if tls is not None and self._access.tls_first:
+                sock = tls.wrap_socket(sock, server_hostname=host)
+            greeting = _read_greeting(sock)
+            if tls is not None and not self._access.tls_first:
+                if b'"tls_' not in greeting:
+                    raise ConnectionRefusedError(0, "the server does not offer TLS; use nats:// without TLS options")  # noqa: TRY301
+                sock = tls.wrap_socket(sock, server_hostname=host)
+        except BaseException:
+            sock.close()
+            raise
+        self._greetings[conn] = greeting
+        if sign is not None:
+            self._signatures[conn] = sign(_nonce_in(greeting))
+        return sock
 
     def send(self, conn: str, data: bytes) -> None:
         sock = self._sockets.get(conn)
@@ -113,24 +167,34 @@ class SocketLink(Link):
             return  # The server closed the connection, which the next read will report.
 
     def close(self, conn: str) -> None:
+        self._signatures.pop(conn, None)
+        self._greetings.pop(conn, None)
         sock = self._sockets.pop(conn, None)
         if sock is not None:
             self._selector.unregister(sock)
             sock.close()
 
     def arrivals(self, until: Nanos) -> list[Arrival]:
-        seconds = max(0, until - self.now()) / SECOND
-        if not self._sockets:
-            time.sleep(seconds)
-            return []
-        ready = [str(key.data) for key, _ in self._selector.select(seconds)]
-        return [self._read(conn) for conn in ready]
+        if self._greetings:
+            greetings, self._greetings = self._greetings, {}
+            return [Arrival(conn, data) for conn, data in greetings.items()]
+        while True:
+            seconds = max(0, until - self.now()) / SECOND
+            if not self._sockets:
+                time.sleep(seconds)
+                return []
+            ready = [str(key.data) for key, _ in self._selector.select(seconds)]
+            arrived = [arrival for conn in ready if (arrival := self._read(conn))]
+            if arrived or not ready or not seconds:
+                return arrived
 
-    def _read(self, conn: str) -> Arrival:
+    def _read(self, conn: str) -> Arrival | None:
         try:
-            data = self._sockets[conn].recv(_READ_SIZE)
+            data = _receive(self._sockets[conn])
         except OSError:
             data = b""
+        if data is None:
+            return None
         if data:
             return Arrival(conn, data)
         self.close(conn)
@@ -145,26 +209,40 @@ class SocketLink(Link):
         self._selector.close()
 
 
-def parse_url(url: str) -> tuple[str, int]:
-    """Return the host and port of ``nats://host:port`` or ``host:port``; raise ``TargetError`` for anything else."""
-    problem = f"{public_url(url)} is not a valid address: expected nats://host:port"
-    if "@" in url:
-        problem += ", with any special characters in the login percent-encoded"
+def _nonce_in(greeting: bytes) -> bytes:
     try:
-        parts = urlsplit(url if "://" in url else f"nats://{url}")
-        host, port = parts.hostname, parts.port
-    except ValueError:
-        # Hide the original error, because it may quote part of the password.
-        raise TargetError(f"{problem}.") from None
-    if parts.scheme != "nats" or not host or port == 0 or "@" in f"{parts.path}{parts.query}{parts.fragment}":
-        raise TargetError(f"{problem}.")
-    return host, port or _DEFAULT_PORT
+        return str(json.loads(greeting.partition(b"\r\n")[0].removeprefix(b"INFO"))["nonce"]).encode()
+    except (ValueError, LookupError, TypeError, RecursionError):
+        return b""  # The server will reject the signature, unless it needs none.
 
 
-def login_of(url: str) -> Mapping[str, str]:
-    """Return the CONNECT credentials in ``url``. A user name without a password is treated as a token."""
-    parts = urlsplit(url if "://" in url else f"nats://{url}")
-    user, password = unquote(parts.username or ""), parts.password
-    if password is None:
-        return {"auth_token": user} if user else {}
-    return {"user": user, "pass": unquote(password)}
+def _read_greeting(sock: socket.socket) -> bytes:
+    """Return the first line that the server sends, together with any data that arrived in the same read."""
+    data = b""
+    while b"\r\n" not in data and len(data) < _READ_SIZE:
+        more = sock.recv(_READ_SIZE)
+        if not more:
+            raise ConnectionResetError(0, "the server closed the connection before it sent INFO")
+        data += more
+    return data
+
+
+def _receive(sock: socket.socket) -> bytes | None:
+    """Read from a socket that is ready. Return None if only TLS bookkeeping or part of a TLS record has arrived."""
+    if not isinstance(sock, ssl.SSLSocket):
+        return sock.recv(_READ_SIZE)
+    sock.settimeout(0)
+    try:
+        return sock.recv(_READ_SIZE)
+    except ssl.SSLWantReadError:
+        return None
+    finally:
+        sock.settimeout(_SEND_SECONDS)
+
+
+def _reason(error: OSError | UnicodeError) -> str:
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return f"its certificate was rejected ({error.verify_message.rstrip('.')}); name its authority with --tlsca"
+    if isinstance(error, ssl.SSLError):
+        return f"the TLS handshake failed ({error.reason})"
+    return str(error.strerror or error) if isinstance(error, OSError) else "invalid host name"

@@ -1,8 +1,8 @@
-"""Keeps passwords and tokens out of the output of ``refjs conform``.
+"""Keeps passwords, tokens, nkey seeds and JWTs out of the output of ``refjs conform``.
 
-The passwords and tokens to hide are taken from the server's URL and from the command that starts the server. A server
-can also echo a secret in its log or in a response, so the ``Secrets`` class removes the known secrets from logs and
-responses.
+The secrets to hide are taken from the server's URL, from the files that the URL names, and from the command that starts
+the server. A server can also echo a secret in its log or in a response, so the ``Secrets`` class removes the known
+secrets from logs and responses.
 """
 
 from __future__ import annotations
@@ -11,12 +11,21 @@ import json
 import re
 import shlex
 from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from pathlib import Path
 from typing import Final, final
-from urllib.parse import unquote
+from urllib.parse import unquote, unquote_plus
 
 from refjs.conform.matching import Json
 
 REDACTED: Final = "[REDACTED]"
+SEED: Final = re.compile(r"\bS[UAO][A-Z2-7]{56}\b")
+JWT: Final = re.compile(r"\beyJ[\w-]+\.[\w-]+\.[\w-]+")
+_LONGEST_KEY_FILE: Final = 1 << 20
+_NEXT_URL: Final = re.compile(r",(?=(?:nats|tls)://)")
+_COMPLETE_URL: Final = re.compile(r"(?:\w+://)?(?:[^/?#]*@)?(?:[\w.-]+|\[[\w:.]+\])(?::\d{1,5})?(?:\?[^@]*)?")
+_KEY_FILES: Final = ("creds", "nkey")
+_PUBLIC_OPTIONS: Final = ("ca", "cert", "key", "tls_first")
 _SECRET_NAME: Final = re.compile(
     r"(?!-*no[-_])(?:[\w.-]*[-_.])?(?:pass|passwd|passphrase|pwd|auth|key|apikey|nkey|jwt|\w*(?:password|token|secret))",
     re.IGNORECASE,
@@ -40,6 +49,18 @@ def public_url(url: str) -> str:
     return _split_url(url)[0]
 
 
+def split_urls(target: str) -> list[str]:
+    """Split a comma-separated list of URLs. A comma in a password does not separate URLs."""
+    urls = _NEXT_URL.split(target)
+    return urls if all(_COMPLETE_URL.fullmatch(each) for each in urls) else [target]
+
+
+def read_key_file(path: str) -> str:
+    """Return the text of a seed file or a credentials file. Raise ``OSError`` if it cannot be read."""
+    with Path(path.replace("\0", "")).open(encoding="ascii", errors="replace") as file:
+        return file.read(_LONGEST_KEY_FILE)
+
+
 def public_command(command: str) -> str:
     """Return ``command`` without the credentials in its URLs and the values of options such as ``--pass``."""
     return _redact_command(command, [])
@@ -52,7 +73,7 @@ def public_words(words: Sequence[str]) -> list[str]:
 
 def public_target(url: str | None, command: str | None) -> str:
     """Return the name of a server for reports, which is its redacted URL or else its redacted start command."""
-    return public_url(url) if url else public_command(command or "")
+    return public_url(url) if url and "{port}" not in url else public_command(command or "")
 
 
 @final
@@ -95,12 +116,27 @@ def _spellings(value: str) -> set[str]:
 
 def _split_url(url: str) -> tuple[str, list[str]]:
     """Split ``url`` into its public part and its secrets. A user name without a password counts as a token."""
+    if len(urls := split_urls(url)) > 1:
+        split = [_split_url(each) for each in urls]
+        return ",".join(public for public, _ in split), [secret for _, found in split for secret in found]
     parts = _URL.fullmatch(url)
     assert parts is not None, "every part of the pattern is optional"
     user, colon, password = (parts["login"] or "").partition(":")
     secret = password if colon else user
     scheme, address = parts["scheme"] or "", parts["address"]
-    return f"{scheme}{address}", [secret, unquote(secret), *re.findall(r"=([^&]+)", parts["query"])]
+    return f"{scheme}{address}", [secret, unquote(secret), *_secrets_in_query(parts["query"])]
+
+
+def _secrets_in_query(query: str) -> list[str]:
+    found: list[str] = []
+    for name, value in re.findall(r"([^?&=]*)=([^&]+)", query):
+        if name in _KEY_FILES:
+            with suppress(OSError):
+                text = read_key_file(unquote_plus(value))
+                found += [*SEED.findall(text), *JWT.findall(text)]
+        elif name not in _PUBLIC_OPTIONS:
+            found.append(value)
+    return found
 
 
 def _redact_command(command: str, found: list[str]) -> str:

@@ -11,11 +11,16 @@ from rich.table import Table
 from rich.text import Text
 
 from refjs.conform.corpus import NO_FEATURE, OTHER_RELEASE
-from refjs.conform.run import BROKEN, LOST, NO_LOGIN, NO_TIME, NOT_CHECKED, Outcome, Report, Verdict
+from refjs.conform.levels import level_of_vector
+from refjs.conform.link import NOT_CHECKED
+from refjs.conform.owned.server_pool import NO_SETTING
+from refjs.conform.run import BLOCKED, BROKEN, LOST, NEEDS_LOGIN, NO_LEVEL, NO_LOGIN, NO_TIME, Outcome, Report, Verdict
+from refjs.conform.scorecard import Scorecard
 from refjs.terminal import printable
 from refjs.types.units import SECOND
 
 _RULE_SHOWN: Final = 240
+_LEFTOVERS_SHOWN: Final = 5
 _STYLES: Final = {
     Verdict.PASSED: "green",
     Verdict.FAILED: "bold red",
@@ -27,7 +32,11 @@ _SKIP_LABELS: Final = {
     NOT_CHECKED: "needing --start",
     OTHER_RELEASE: "for other releases",
     NO_FEATURE: "needing a feature that the server lacks",
-    NO_LOGIN: "unable to log in",
+    NO_LEVEL: "needing a level that the server lacks",
+    BLOCKED: "relying on a failed vector",
+    NO_SETTING: "declined by the adapter",
+    NO_LOGIN: "incompatible with the login",
+    NEEDS_LOGIN: "needing a login",
     NO_TIME: "beyond the --budget",
     BROKEN: "after an internal error",
     LOST: "after the server became unreachable",
@@ -45,16 +54,20 @@ def counted(number: int, noun: str) -> str:
     return f"{number:,} {noun}{'' if number == 1 else 's'}"
 
 
-def print_report(console: Console, report: Report, *, verbose: bool = False) -> None:
-    """Print the table of test results and a summary of the skipped vectors.
+def print_report(console: Console, report: Report, card: Scorecard, *, verbose: bool = False) -> None:
+    """Print the scorecard and a summary of the skipped vectors.
 
-    With ``verbose``, each vector that was skipped or expected to fail is listed with the reason.
+    With ``verbose``, also print the verdicts by area, and the reason for each skipped or excused vector.
     """
-    version, judged_as = report.profile.version, report.profile.checked_as
-    checked_as = "" if version == judged_as else f", checked as nats-server {judged_as}"
-    console.print(printable(f"{report.target}, version {version}{checked_as}"), style="bold", soft_wrap=True)
-    console.print(area_table(report))
+    console.print(printable(card.server), style="bold", soft_wrap=True)
+    console.print(card.as_table())
+    console.print(card.summary, style="bold", soft_wrap=True)
+    if report.leftovers:
+        names = ", ".join(report.leftovers[:_LEFTOVERS_SHOWN]) + (", ..." * (len(report.leftovers) > _LEFTOVERS_SHOWN))
+        left = f"The server did not delete {counted(len(report.leftovers), 'stream')} of this run: {names}."
+        console.print(printable(f"{left} Reset the server before the next run."), style="yellow", soft_wrap=True)
     if verbose:
+        console.print(area_table(report))
         for each in report.outcomes:
             if each.reason:
                 line = f"{each.verdict.value:9} {each.entry.vector.id:18} {each.entry.path}: {each.reason}"
@@ -131,6 +144,7 @@ def as_json(report: Report) -> dict[str, object]:
         "version": report.profile.version,
         "judged_as": report.profile.checked_as,
         "counts": {verdict.value: report.count(verdict) for verdict in Verdict},
+        "leftovers": report.leftovers,
         "vectors": [_outcome_json(outcome) for outcome in report.outcomes],
     }
 
@@ -142,6 +156,7 @@ def _outcome_json(outcome: Outcome) -> dict[str, object]:
         "path": outcome.entry.path,
         "title": vector.title,
         "requirements": vector.requirements,
+        "level": level_of_vector(vector).value,
         "verdict": outcome.verdict.value,
         "elapsed_ns": outcome.elapsed,
     }

@@ -14,25 +14,25 @@ from typing import Final, TypeAlias, final
 from refjs.conform.concurrency import side_by_side
 from refjs.conform.corpus import Entry, Profile, profile_of, reason_to_skip
 from refjs.conform.internal_error import InternalError, recorded
-from refjs.conform.interpreter import Failure, VectorRun
+from refjs.conform.interpreter import CLOSED, Failure, VectorRun
+from refjs.conform.leftovers import sweep
+from refjs.conform.levels import configures_authentication, is_exclusive
 from refjs.conform.link import Link, TargetError
 from refjs.conform.liveness import Liveness, is_unmet
-from refjs.conform.matching import PatternError, Scope
+from refjs.conform.login import AUTH_REQUIRED, omits_connect
+from refjs.conform.matching import PatternError, Scope, fill_text
 from refjs.conform.owned.server_pool import ServerPool
 from refjs.conform.timeouts import TimeoutTracker, without
-from refjs.conform.vector import Need, Open, Vector, VectorError
+from refjs.conform.vector import Need, Request, Vector, VectorError
 from refjs.lazy_dataclass import dataclass
 from refjs.types.units import Nanos
 
-NOT_CHECKED: Final = "not run: the vector needs "
-"""The start of the skip reason for a vector that needs control over the server.
-
-The full skip reason goes on to name the missing capability.
-"""
-
 LOST: Final = "not run: the server became unreachable"
 NO_TIME: Final = "not run: the time budget ran out"
-NO_LOGIN: Final = "not run: the vector uses a raw connection, which does not log in"
+NO_LOGIN: Final = "not run: the vector sends no CONNECT or configures its own users, but the server requires a login"
+NEEDS_LOGIN: Final = "not run: the vector applies only to a server that requires a login"
+NO_LEVEL: Final = "not run: the server lacks the level "
+BLOCKED: Final = "not run: the vector relies on the failed vector "
 BROKEN: Final = "not run: refjs had an internal error"
 IMITATION: Final = "differs from nats-server only in ways that no official client acts on"
 """The reason for the verdict ``deviates`` if a vector checks a MUST rule."""
@@ -88,6 +88,10 @@ class Report:
     """The error message if the server became unreachable during the run, or else an empty string."""
     errors: list[InternalError] = field(default_factory=list)
     """The bugs in refjs that kept vectors from running."""
+    leftovers: list[str] = field(default_factory=list)
+    """The names of the streams that the vectors created and that the server did not delete."""
+    captured: bool = False
+    """Whether a leftover stream captures subjects that other tests use, so that no further test can be trusted."""
 
     def count(self, *verdicts: Verdict) -> int:
         """Return how many vectors ended with one of ``verdicts``."""
@@ -119,13 +123,17 @@ def probe(connect: LinkFactory, release: str | None = None) -> Profile:
     """
     link = connect()
     try:
-        info = VectorRun(link, {}).ask_info()
-        if info.get("tls_required"):
-            raise TargetError(
-                "The server requires TLS, which the oracle does not support. Test it with TLS turned off."
-            )
-        if info.get("auth_required") and not link.login:
-            raise TargetError("The server requires a login. Put it in the URL: nats://user:password@host:port.")
+        asking = VectorRun(link, {})
+        info = asking.ask_info()
+        if info.get("tls_required") and not link.encrypted:
+            raise TargetError("The server requires TLS. Use a tls:// URL, and --tlsca for a private authority.")
+        refusal = asking.ask_login() if link.login or link.encrypted or info.get(AUTH_REQUIRED) else ""
+        if refusal and link.login and not (refusal == CLOSED and info.get("tls_verify")):
+            raise TargetError(f"The server refused the login ({refusal}). Check the credentials.")
+        if refusal and info.get("tls_verify"):
+            raise TargetError(f"The server refused the client ({refusal}). Check --tlscert and --tlskey.")
+        if refusal and info.get(AUTH_REQUIRED):
+            raise TargetError("The server requires a login. Pass --user and --password, --token, --nkey or --creds.")
         return profile_of(info, release)
     finally:
         _close(link)
@@ -148,7 +156,7 @@ def run(  # noqa: PLR0913 (many independent options)
 
     The vectors in ``more`` run after the vectors in ``entries``, and can be generated while ``entries`` are running.
     ``on_done`` is called after each vector finishes. ``pool`` provides dedicated servers for the vectors that restart
-    or reconfigure a server.
+    or reconfigure a server. A vector that asks for a stream on shared subjects, such as ``>``, runs last and alone.
 
     ``salt`` makes the stream and subject names of this run unique. ``baseline`` maps the ID of each vector that is
     allowed to fail to the reason why the failure is accepted. If ``release`` is given, the server is checked against
@@ -157,54 +165,113 @@ def run(  # noqa: PLR0913 (many independent options)
     Raises ``TargetError`` if the server is unreachable. Raises ``VectorError`` if a vector uses a variable that it
     never saved.
     """
-    profile = probe(connect, release)
-    expected = baseline or {}
-    timeouts = TimeoutTracker()
-    liveness = Liveness(partial(probe, connect, release))
-    errors: list[InternalError] = []
-    more = _until_error(more, errors)
+    runner = _Runner(connect, probe(connect, release), salt, baseline or {}, pool, on_done)
+    exclusive: list[Entry] = []
+    ordinary = list(_without_exclusive(entries, exclusive))
+    more = _without_exclusive(_until_error(more, runner.errors), exclusive)
+    if jobs == 1 and pool is None:
+        checked = [runner.check(entry) for entry in chain(ordinary, more)]
+    else:
+        checked = runner.confirmed(_side_by_side(runner.check, ordinary, more, jobs, pool))
+    checked += map(runner.check_alone, exclusive)
+    positions = {id(entry): number for number, entry in enumerate(entries)}
+    return runner.report(target, sorted(checked, key=lambda each: positions.get(id(each.entry), len(entries))))
 
-    def check_server(entry: Entry, time: str = "") -> Outcome:
-        vector = entry.vector
+
+@final
+@dataclass(slots=True)
+class _Runner:
+    """The state that the vectors of one run share."""
+
+    connect: LinkFactory
+    profile: Profile
+    salt: str
+    expected: Mapping[str, str]
+    pool: ServerPool | None
+    on_done: Callable[[], None]
+    errors: list[InternalError] = field(default_factory=list)
+    _timeouts: TimeoutTracker = field(default_factory=TimeoutTracker)
+    _liveness: Liveness = field(init=False)
+    _tokens: set[str] = field(default_factory=set)
+    """The values of ``{{u}}`` of the vectors that may have created a stream on the shared server."""
+    _captured_by: Outcome | None = None
+    """The outcome of the vector whose stream captures the subjects of other vectors and cannot be deleted."""
+
+    def __post_init__(self) -> None:
+        self._liveness = Liveness(partial(probe, self.connect))
+
+    def check(self, entry: Entry, time: str = "") -> Outcome:
+        """Run one vector. ``time`` distinguishes a rerun from the first run."""
+        vector, pool = entry.vector, self.pool
         shared = pool is None or vector.need is None
-        if shared and liveness.lost:
+        if shared and self._liveness.lost:
             return Outcome(entry, Verdict.SKIPPED, LOST)
-        reach = connect if pool is None or vector.need is None else partial(pool.connect, vector)
+        reach = self.connect if pool is None or vector.need is None else partial(pool.connect, vector)
+        salt = f"{self.salt} {vector.id}{time}"
         try:
-            outcome = _check_server(entry, reach, profile, f"{salt} {vector.id}{time}", expected, timeouts)
+            outcome = _check_server(entry, reach, self.profile, salt, self.expected, self._timeouts)
         except (TargetError, VectorError, OSError):
             raise
         except Exception as error:  # noqa: BLE001 (the other verdicts must survive any bug)
-            errors.append(InternalError.of(f"running {vector.id}", error))
+            self.errors.append(InternalError.of(f"running {vector.id}", error))
             outcome = Outcome(entry, Verdict.SKIPPED, BROKEN)
         if shared:
-            liveness.note(outcome.failure)
+            self._liveness.note(outcome.failure)
+            if "jetstream" in vector.features and outcome.verdict is not Verdict.SKIPPED:
+                self._tokens.add(token_of(salt))
         if not time:
-            on_done()
+            self.on_done()
         return outcome
 
-    if jobs == 1 and pool is None:
-        return _reported(target, profile, [check_server(entry) for entry in chain(entries, more)], liveness, errors)
-    checked = _side_by_side(check_server, entries, more, jobs, pool)
-    outcomes = {id(entry): None for entry in entries} | {id(each.entry): each for each in checked}
-    failed = [each.entry for each in checked if each.failure is not None and not each.failure.is_imitation]
-    if len(failed) <= min(_CHANCE_MAX, len(checked) // _CHANCE_MAX):
-        outcomes |= {id(entry): check_server(entry, " again") for entry in failed}
-    return _reported(target, profile, [each for each in outcomes.values() if each is not None], liveness, errors)
+    def confirmed(self, outcomes: list[Outcome]) -> list[Outcome]:
+        """Return ``outcomes`` after rerunning the failed vectors one at a time, if only a few have failed."""
+        failed = [each.entry for each in outcomes if each.failure is not None and not each.failure.is_imitation]
+        if len(failed) > min(_CHANCE_MAX, len(outcomes) // _CHANCE_MAX):
+            return outcomes
+        again = {id(entry): self.check(entry, " again") for entry in failed}
+        return [again.get(id(each.entry), each) for each in outcomes]
+
+    def check_alone(self, entry: Entry) -> Outcome:
+        """Run a vector that asks for a stream on shared subjects, unless such a stream is already in the way."""
+        if self._captured_by is not None:
+            self.on_done()
+            return Outcome(entry, Verdict.SKIPPED, f"{BLOCKED}{self._captured_by.entry.vector.id}")
+        outcome = self.check(entry)
+        if outcome.failure is not None and not outcome.failure.is_imitation and not is_unmet(outcome.failure):
+            self._captured_by = None if sweep(self.connect, {str(outcome.names["u"])}) == [] else outcome
+        return outcome
+
+    def report(self, target: str, outcomes: list[Outcome]) -> Report:
+        """Build the report. If the server became unreachable, vectors that could not connect count as skipped."""
+        if self._liveness.lost:
+            outcomes = [
+                Outcome(each.entry, Verdict.SKIPPED, LOST) if is_unmet(each.failure) else each for each in outcomes
+            ]
+            return Report(target, self.profile, outcomes, self._liveness.lost, self.errors)
+        leftovers = sweep(self.connect, self._tokens) if self._tokens else []
+        if leftovers is None:
+            leftovers = [] if self._captured_by is None else _streams_of(self._captured_by)
+        return Report(target, self.profile, outcomes, "", self.errors, leftovers, self._captured_by is not None)
+
+
+def _streams_of(outcome: Outcome) -> list[str]:
+    """Return the names of the streams that a vector deletes in its cleanup steps."""
+    subjects = (step.subject for step in outcome.entry.vector.cleanup if isinstance(step, Request))
+    return [fill_text(each.rpartition(".")[2], outcome.names) for each in subjects if ".STREAM.DELETE." in each]
+
+
+def _without_exclusive(entries: Iterable[Entry], exclusive: list[Entry]) -> Iterator[Entry]:
+    """Yield the vectors that can share a server with other vectors, and append the rest to ``exclusive``."""
+    for entry in entries:
+        if entry.vector.need is None and is_exclusive(entry.vector):
+            exclusive.append(entry)
+        else:
+            yield entry
 
 
 def _until_error(entries: Iterable[Entry], errors: list[InternalError]) -> Iterator[Entry]:
     with recorded(errors, "generating vectors"):
         yield from entries
-
-
-def _reported(
-    target: str, profile: Profile, outcomes: list[Outcome], liveness: Liveness, errors: list[InternalError]
-) -> Report:
-    """Build the report. If the server became unreachable, vectors that could not connect count as skipped."""
-    if liveness.lost:
-        outcomes = [Outcome(each.entry, Verdict.SKIPPED, LOST) if is_unmet(each.failure) else each for each in outcomes]
-    return Report(target, profile, outcomes, liveness.lost, errors)
 
 
 def _side_by_side(
@@ -227,7 +294,10 @@ def _side_by_side(
     groups = [(chain(plain, coming()), jobs), (alone, pool.at_a_time), (clustered, pool.at_a_time)]
     stages = [groups] if pool.apart else [[group] for group in groups]
     stages.append([(late, pool.at_a_time)])
-    return [outcome for stage in stages for done in side_by_side(run_one, stage) for outcome in done]
+    outcomes = [outcome for stage in stages for done in side_by_side(run_one, stage) for outcome in done]
+    with suppress(TargetError):  # The vector that left the server unable to start has already failed.
+        pool.restore()
+    return outcomes
 
 
 def _check_server(
@@ -238,19 +308,22 @@ def _check_server(
     expected: Mapping[str, str],
     timeouts: TimeoutTracker,
 ) -> Outcome:
+    if AUTH_REQUIRED in entry.vector.features and AUTH_REQUIRED not in profile.features:
+        return Outcome(entry, Verdict.SKIPPED, NEEDS_LOGIN)
     reason = reason_to_skip(entry.vector, profile)
     if reason:
         return Outcome(entry, Verdict.SKIPPED, reason)
     foreseen = timeouts.predict_failure(entry.vector)
     tried = entry.vector if foreseen is None else without(entry.vector, foreseen)
     link = connect()
-    need = entry.vector.need
-    if need is not None and not link.grants(need):
+    try:
+        reason = link.admit(entry.vector) or _login_conflict(entry.vector, profile, link)
+    except TargetError:
         _close(link)
-        return Outcome(entry, Verdict.SKIPPED, f"{NOT_CHECKED}{need}")
-    if link.login and any(isinstance(step, Open) for step in entry.vector.steps):
+        raise
+    if reason:
         _close(link)
-        return Outcome(entry, Verdict.SKIPPED, NO_LOGIN)
+        return Outcome(entry, Verdict.SKIPPED, reason)
     vector_run = VectorRun(link, {"u": token_of(salt)}, timeouts.timeout)
     start = link.now()
     try:
@@ -269,6 +342,15 @@ def _check_server(
     return Outcome(
         entry, verdict, reason, failure, vector_run.transcript, elapsed, vector_run.failures, vector_run.scope
     )
+
+
+def _login_conflict(vector: Vector, profile: Profile, link: Link) -> str:
+    """Return why a vector cannot run with the target's login, or an empty string if it can."""
+    if AUTH_REQUIRED in vector.features:
+        return "" if link.login else NEEDS_LOGIN  # A client certificate logs in every connection.
+    if configures_authentication(vector):
+        return NO_LOGIN if link.login or AUTH_REQUIRED in profile.features else ""
+    return NO_LOGIN if AUTH_REQUIRED in profile.features and omits_connect(vector) else ""
 
 
 def _close(link: Link) -> None:

@@ -35,6 +35,8 @@ class Session:
     raw: bool = False
     server: str = ""
     received: bytes = b""
+    unfinished: bytes = b""
+    """The start of the line that the client is sending on a raw connection."""
     closed: bool = False
     size: int = 0
     """The total number of bytes received."""

@@ -148,9 +148,14 @@ class Closed:
 @final
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Flush:
-    """A step that waits until the server has processed all data sent on the connection."""
+    """A step that waits until the server has processed all data sent on the connection.
+
+    If ``peer`` names a connection to another server, the step also waits until that server knows this connection's
+    subscriptions, and until the messages that ``peer`` has published have arrived.
+    """
 
     on: str = "c"
+    peer: str = ""
 
 
 @final

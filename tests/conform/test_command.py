@@ -39,7 +39,7 @@ def failing_vector(tmp_path: Path) -> Path:
 def test_vectors_that_are_met_end_with_zero(capsys: pytest.CaptureFixture[str]) -> None:
     """A run whose vectors are all met prints the table and ends with 0."""
     assert main(["conform", "run", "in-process", "--vector", GOOD]) == MET
-    assert "protocol" in capsys.readouterr().out
+    assert "Passed 1 of 1 levels and 1 of 1 applicable vectors" in capsys.readouterr().out
 
 
 def test_a_failure_is_shown_with_rule_step_and_difference(failing: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -186,7 +186,7 @@ def test_skipped_vectors_take_one_line(capsys: pytest.CaptureFixture[str]) -> No
     """All skipped vectors are counted in one line, and ``--verbose`` lists each with its reason."""
     words = ["conform", "run", "in-process:2.10.25", "--vector", "STR-DIR-006/[12]"]
     assert main(words) == MET
-    [line] = capsys.readouterr().out.partition("┘\n")[2].splitlines()
+    [line] = capsys.readouterr().out.partition("%).\n")[2].splitlines()
     assert line == "Skipped 2 vectors: 2 for other releases (--verbose lists them)."
     assert main([*words, "--verbose"]) == MET
     assert capsys.readouterr().out.count(": applies only to 2.11 and later") == 2

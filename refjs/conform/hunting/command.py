@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 from rich.console import Console
 
 from refjs.conform.deviation import Deviation
+from refjs.conform.flags import URL_HELP, add_shared_flags, target_of
 from refjs.conform.hunting.hunt import Hunt
 from refjs.conform.limits import MAX_HOURS, MAX_SEED, whole_number
 from refjs.conform.link import TargetError
@@ -30,7 +31,8 @@ examples:
   refjs conform hunt --start 'nats-server -js -p {port} -sd {store}' --budget 10m --html found.html
   refjs conform hunt nats://127.0.0.1:4222 --as 2.12 --baseline excused.json
 
-A hunt runs all vectors, then thousands of generated cases, then random traces.
+A hunt detects the server's levels, and runs their vectors, then
+thousands of generated cases, then random traces.
 It uses only uniquely named streams, and deletes them afterwards.
 
 exit codes:
@@ -50,7 +52,7 @@ def add_parser(subparsers: SubParsers) -> None:
         epilog=_EXAMPLES,
         formatter_class=argparse.RawDescriptionHelpFormatter,
     )
-    parser.add_argument("url", nargs="?", metavar="URL", help="nats://[user:password@]host:port")
+    parser.add_argument("url", nargs="?", metavar="URL", help=URL_HELP)
     parser.add_argument(
         "--start",
         metavar="COMMAND",
@@ -64,6 +66,7 @@ def add_parser(subparsers: SubParsers) -> None:
     seed = "the seed for random traces (default: %(default)s)"
     parser.add_argument("--seed", type=whole_number(-MAX_SEED, MAX_SEED), default=1, metavar="S", help=seed)
     add_report_flags(parser)
+    add_shared_flags(parser)
 
 
 def duration(text: str) -> float:
@@ -86,6 +89,7 @@ def run(args: argparse.Namespace, console: Console) -> int:
 
     Raises ``TargetError`` if the server is unreachable, or if neither a URL nor a start command was given.
     """
+    args.url = target_of(args)
     if args.url is None and args.start is None:
         raise TargetError("Pass the server's URL, such as nats://127.0.0.1:4222, or a command with --start.")
     baseline.read(args.baseline)  # Reject an invalid baseline file before the search starts.
@@ -100,6 +104,7 @@ def run(args: argparse.Namespace, console: Console) -> int:
         progress.update(description=f"{activity}, {counted(len(hunt.deviations), 'deviation')} so far")
 
     hunt = Hunt(url=args.url or "", command=args.start or "", release=args.release or "", seed=args.seed, report=report)
+    hunt.levels = args.level
     try:
         with progress:
             hunt.run(args.budget)

@@ -52,11 +52,11 @@ def _ends(server: OwnedServer, traces: Sequence[Trace]) -> bool:
     def play_once() -> Task[None]:
         yield Batch(traces)
 
-    target = Target(server.url, restart=restarter(server), factors=UNSTRETCHED, at_first=len(traces))
+    target = Target(server.target, restart=restarter(server), factors=UNSTRETCHED, at_first=len(traces))
     try:
         with closing(Scheduler(target.comparison(max(map(need_of, traces), key=list(Need).index)))) as scheduler:
             scheduler.run(iter([play_once()]))
-        check_alive(server.url)
+        check_alive(server.target)
     except TargetError:
         _revive(server)
         return True

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import time
 from collections.abc import Callable, Sequence
-from dataclasses import field, replace
+from dataclasses import field
 from multiprocessing import get_context
 from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
@@ -20,6 +20,8 @@ from typing import Final, final
 import msgspec
 
 from refjs.conform import corpus
+from refjs.conform.access import at_any_port
+from refjs.conform.check_server import survey_server
 from refjs.conform.corpus import Entry
 from refjs.conform.deviation import Deviation
 from refjs.conform.hunting.causes import Cause, Causes
@@ -28,10 +30,13 @@ from refjs.conform.hunting.scripts import Need
 from refjs.conform.hunting.search import Caught, Done, Fatal, Search, Through, search
 from refjs.conform.hunting.symptoms import name_of
 from refjs.conform.hunting.verdicts import FATAL, Operated, check_vectors, portions
+from refjs.conform.levels import Level
 from refjs.conform.link import TargetError
+from refjs.conform.redaction import public_target
 from refjs.conform.reports.attribution import keywords_of, ranked, rules_for
 from refjs.conform.reports.from_verdicts import cause_of, deviations_of
 from refjs.conform.run import Outcome, Report
+from refjs.conform.selection import Selection
 from refjs.lazy_dataclass import dataclass
 
 _SPAWN: Final = get_context("spawn")
@@ -61,6 +66,8 @@ class Hunt:
     release: str
     seed: int
     report: Callable[[Deviation], None]
+    levels: Sequence[Level] = ()
+    """The levels to test. By default, every level that the server has is tested."""
     deviations: list[Deviation] = field(default_factory=list)
     played: int = 0
     verdicts: Report | None = None
@@ -73,19 +80,20 @@ class Hunt:
     """The bug behind each difference that a search process has reported, in the order in which the reports arrived."""
     _location: str = ""
     """The URL that the search processes connect to, or an empty string if each process starts its own server."""
+    _selection: Selection = field(default_factory=Selection)
     _is_through: bool = False
     """Whether all generated test cases that need neither real time nor restarts have run."""
     _began: float = field(default_factory=time.monotonic)
 
     def run(self, seconds: float) -> None:
         """Search for bugs for the given number of seconds. Raise ``TargetError`` if the server is unreachable."""
-        entries = corpus.read()
+        entries = self._survey()
         sample, others = portions(entries, owned=bool(self.command))
         self._check_vectors(sample, whole=False)
         self._check_vectors(others, whole=True)
         end = max(self._began + seconds, time.monotonic() + _LEAST)
         operated = Operated(self.url, self.command, self.release, entries if self.command else ())
-        self._location = "" if self.command and operated.apart else self.url
+        self._location = at_any_port(self.url) if self.command and operated.apart else self.url
         searches: dict[Connection, BaseProcess] = {}
         try:
             if operated.apart:
@@ -98,6 +106,15 @@ class Hunt:
             for process in searches.values():
                 process.join()
             self._note_outcomes(operated.close())
+
+    def _survey(self) -> list[Entry]:
+        """Detect the server's levels, and return the vectors that remain to be run."""
+        survey = survey_server(self.url or None, self.command or None, self.release or None, self.levels)
+        entries, decided = survey.split(corpus.read())
+        self._selection = survey.selection
+        self.verdicts = survey.completed(Report(public_target(self.url, self.command), survey.profile, []), ())
+        self._note_outcomes(decided)
+        return entries
 
     def _search_at_once(
         self, searches: dict[Connection, BaseProcess], operated: Operated, interrupted: float, end: float
@@ -135,8 +152,10 @@ class Hunt:
         """Run test vectors that do not restart or reconfigure the server. ``whole`` is True for the last batch."""
         report = check_vectors(self.url or None, self.command or None, entries, self.release or None)
         self.release = report.profile.checked_as
-        if self.verdicts is None:
-            self.verdicts = replace(report, outcomes=[])
+        assert self.verdicts is not None
+        self.verdicts.leftovers += report.leftovers
+        if report.captured and not self.command:
+            self._selection = Selection(frozenset(Level))
         self._note_outcomes(report.outcomes)
         known = {cause_of(each): each.seconds for each in self.deviations}
         self.deviations = []
@@ -180,9 +199,12 @@ class Hunt:
 
     def _begin(self, searches: dict[Connection, BaseProcess], need: Need, end: float) -> None:
         """Start a search in a child process, which sends its findings through a pipe until the time ``end``."""
+        if self._selection.is_empty:
+            self._is_through = True
+            return
         ours, theirs = _SPAWN.Pipe(duplex=False)
         seconds = end - time.monotonic()
-        task = Search(need, self._location, self.command, self.release, self.seed, seconds)
+        task = Search(need, self._location, self.command, self.release, self.seed, seconds, self._selection)
         process = _SPAWN.Process(target=search, args=(task, theirs))
         process.start()
         theirs.close()

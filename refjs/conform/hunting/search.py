@@ -20,6 +20,7 @@ from refjs.conform.hunting.scripts import Need, at_random, generated
 from refjs.conform.hunting.triage import Triage
 from refjs.conform.link import TargetError
 from refjs.conform.owned import OwnedServer
+from refjs.conform.selection import Selection
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
@@ -51,6 +52,7 @@ class Search(NamedTuple):
     release: str
     seed: int
     seconds: float
+    selection: Selection = Selection()
 
 
 class Caught(NamedTuple):
@@ -100,7 +102,7 @@ def search(task: Search, out: Connection) -> None:
 
     try:
         with OwnedServer(task.command, task.url or None) if task.command else nullcontext() as server:
-            target = Target(server.url if server else task.url, profile(task.release))
+            target = Target(server.target if server else task.url, profile(task.release))
             if server is not None and task.need is Need.RESTARTS:
                 target = target._replace(restart=restarter(server), factors=_RESTARTING)
             scheduler = Scheduler(target.comparison(task.need))
@@ -128,11 +130,11 @@ def search(task: Search, out: Connection) -> None:
 
 def _cases(task: Search, release: Profile, out: Connection) -> Iterator[Case]:
     """Yield the generated cases, then lower this process's CPU priority and yield random traces."""
-    yield from generated(task.need, release, task.seed)
+    yield from task.selection.of_generated(generated(task.need, release, task.seed))
     out.send(Through(task.need))
     if sys.platform != "win32":
         os.nice(_NICE)
-    yield from at_random(task.need, task.seed)
+    yield from task.selection.of_random(at_random(task.need, task.seed))
 
 
 def _is_alive(url: str) -> bool:

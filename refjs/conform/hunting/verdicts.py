@@ -7,11 +7,14 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Sequence
+from itertools import groupby
 from typing import Final, final
 
+from refjs.conform.access import at_any_port
 from refjs.conform.check_server import check_server, link_factory
 from refjs.conform.corpus import Entry
 from refjs.conform.interpreter import Failure
+from refjs.conform.levels import is_exclusive
 from refjs.conform.link import CANNOT_CONNECT
 from refjs.conform.owned import OwnedServer
 from refjs.conform.owned.server_pool import ServerPool
@@ -41,7 +44,9 @@ def portions(entries: Sequence[Entry], *, owned: bool) -> Sequence[Sequence[Entr
     that restart or reconfigure the server, because those vectors run later.
     """
     plain = [entry for entry in entries if entry.vector.need is None or not owned]
-    return plain[::_SAMPLE], [entry for number, entry in enumerate(plain) if number % _SAMPLE]
+    areas = (list(group) for _, group in groupby(plain, lambda entry: entry.area))
+    sample = {id(entry) for area in areas for entry in area[::_SAMPLE] if not is_exclusive(entry.vector)}
+    return [entry for entry in plain if id(entry) in sample], [entry for entry in plain if id(entry) not in sample]
 
 
 @final
@@ -79,7 +84,7 @@ class Operated:
         count = _AT_ONCE if self.apart else len(self._left)
         chosen, self._left = self._left[:count], self._left[count:]
         if self._bench is None:
-            pool = ServerPool(self._command, None if self.apart else self._url)
+            pool = ServerPool(self._command, at_any_port(self._url) if self.apart else self._url)
             self._bench = pool.__enter__()
         report = self._check(chosen, self._bench)
         failed = [each.entry for each in report.outcomes if each.failure is not None]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import secrets
 import shlex
 import shutil
@@ -17,15 +18,17 @@ from pathlib import Path
 from types import TracebackType
 from typing import Final, Self, final
 
+from refjs.conform.access import ANY_PORT, LOOPBACK, access_of
 from refjs.conform.link import TargetError, parse_url
 from refjs.conform.matching import Json
 from refjs.conform.owned import configuration
 from refjs.conform.redaction import Secrets, public_command
 
-HOST: Final = "127.0.0.1"
-_PORT: Final = "{port}"
+HOST: Final = LOOPBACK
+_PORT: Final = ANY_PORT
 _STORE: Final = "{store}"
 _CONFIG: Final = "{config}"
+_ADAPTED: Final = re.compile(r"\{config(?P<suffix>\.\w{1,9})?:(?P<adapter>[^{}]+)\}")
 _PORTS: Final = range(15_000, 32_000)
 _START_SECONDS: Final = 60.0
 _STOP_SECONDS: Final = 20.0
@@ -46,27 +49,33 @@ class OwnedServer:
 
     The start command must run the server in the foreground. In the start command, ``{port}`` is replaced with the port
     to listen on and ``{store}`` with a storage directory. ``{config}`` is replaced with the path of a nats-server
-    configuration file that sets both the port and the storage directory.
+    configuration file that sets both the port and the storage directory. With ``{config:ADAPTER}`` or
+    ``{config.SUFFIX:ADAPTER}``, the command ADAPTER converts that file to the server's own format.
 
     ``url`` is the address at which clients reach the server. If ``url`` is omitted, the server gets a free port on
-    127.0.0.1, and the start command must contain ``{port}`` or ``{config}``. Every failure raises ``TargetError``,
-    whose message includes the end of the server's log.
+    127.0.0.1, and the start command must contain ``{port}`` or ``{config}``. The server also gets a free port if
+    ``url`` has ``{port}`` in place of its port. Every failure raises ``TargetError``, whose message includes the end of
+    the server's log.
     """
 
     def __init__(self, command: str, url: str | None = None, *, name: str = "oracle") -> None:
         if not hasattr(os, "killpg") or not hasattr(signal, "SIGKILL"):
             raise TargetError("Starting a server needs Unix signals. Start it yourself and pass its URL instead.")
-        self._words = _words(command)
+        adapted = _ADAPTED.search(command)
+        self._adapter = adapted["adapter"] if adapted else ""
+        self._suffix = (adapted and adapted["suffix"]) or ".conf"
+        self._words = _words(_ADAPTED.sub(_CONFIG, command))
         self._command = public_command(command)
         self._secrets = Secrets.of(url, command)
-        if url is None and not self._takes(_PORT) and not self.configurable:
+        self._url = url or f"nats://{HOST}:{_PORT}"
+        if _PORT in self._url and not self._takes(_PORT) and not self.configurable:
             raise TargetError(
                 f"The address of `{self._command}` is unknown. Pass a URL, or use {_PORT} or {_CONFIG} in the command."
             )
         self.name = name
-        self._has_url = self._is_placed = url is not None
+        self._has_url = self._is_placed = _PORT not in self._url
         """Whether the address is fixed. The address does not change after the first start, so clients can reconnect."""
-        self._address = (HOST, free_port()) if url is None else parse_url(url)
+        self._address = self._new_address()
         self._home = Path(tempfile.mkdtemp(prefix="refjs-owned-"))
         self._remove = weakref.finalize(self, shutil.rmtree, self._home, ignore_errors=True)
         self._log = self._home / "log"
@@ -83,9 +92,14 @@ class OwnedServer:
 
     @property
     def url(self) -> str:
-        """The URL at which clients reach the server."""
+        """The URL at which clients reach the server, without any login."""
         host, port = self._address
         return f"nats://{f'[{host}]' if ':' in host else host}:{port}"
+
+    @property
+    def target(self) -> str:
+        """The server's URL with the login and the TLS settings. It may contain secrets."""
+        return self._url.replace(_PORT, str(self._address[1]))
 
     @property
     def running(self) -> bool:
@@ -94,7 +108,7 @@ class OwnedServer:
 
     def answers(self) -> bool:
         """Return whether the server sends INFO to new clients. If the server sends no INFO, kill its processes."""
-        if self._process is not None and not _greets(self._address):
+        if self._process is not None and not _greets(self.target):
             self._end(signal.SIGKILL)
         return self._process is not None
 
@@ -117,6 +131,10 @@ class OwnedServer:
         """Set the ``cluster`` configuration block, which takes effect at the server's next start."""
         self._cluster = cluster
 
+    def check_settings(self, settings: Mapping[str, Json], action: str) -> None:
+        """Raise ``UnsupportedError`` if the adapter declines ``settings`` for the action ``start`` or ``reload``."""
+        self._written(settings, action)
+
     def start(self, settings: Mapping[str, Json] | None = None) -> None:
         """Start the server with its existing store and optional new ``settings``, and wait until it sends INFO."""
         self.launch(settings)
@@ -126,7 +144,7 @@ class OwnedServer:
         """Start the server process without waiting for it to accept connections."""
         assert self._process is None, "the server is already running"
         if not self._is_placed and _is_taken(self._address):
-            self._address = (HOST, free_port())
+            self._address = self._new_address()
         self._is_placed = True
         if _is_taken(self._address):
             raise TargetError(f"Another process is already listening on {self._host_and_port}.")
@@ -145,7 +163,7 @@ class OwnedServer:
         process = self._process
         assert process is not None, "the server was not launched"
         for _ in looks(_START_SECONDS):
-            if _greets(self._address):
+            if _greets(self.target):
                 return
             if process.poll() is not None:
                 break
@@ -174,7 +192,7 @@ class OwnedServer:
         """
         assert self._process is not None, "the server is not running"
         said = self._log.stat().st_size
-        self._configure(settings)
+        self._configure(settings, "reload")
         self._process.send_signal(signal.SIGHUP)
         for _ in looks(_RELOAD_SECONDS):
             new_output = self._log.read_bytes()[said:]
@@ -203,6 +221,13 @@ class OwnedServer:
     def _host_and_port(self) -> str:
         return self.url.removeprefix("nats://")
 
+    @property
+    def _config(self) -> Path:
+        return self._home / f"server{self._suffix}"
+
+    def _new_address(self) -> tuple[str, int]:
+        return parse_url(self._url.replace(_PORT, str(free_port())))
+
     def _takes(self, placeholder: str) -> bool:
         return any(placeholder in word for word in self._words)
 
@@ -210,18 +235,24 @@ class OwnedServer:
         substitutions = {
             _PORT: str(self._address[1]),
             _STORE: str(self._store),
-            _CONFIG: str(self._home / "server.conf"),
+            _CONFIG: str(self._config),
         }
         words = self._words
         for placeholder, value in substitutions.items():
             words = [word.replace(placeholder, value) for word in words]
         return words
 
-    def _configure(self, settings: Mapping[str, Json] | None) -> None:
+    def _configure(self, settings: Mapping[str, Json] | None, action: str = "start") -> None:
         if settings is not None:
             self._settings = settings
-        ours = configuration.written(self.name, self._address, self._store, self._cluster, self._settings)
-        (self._home / "server.conf").write_text(ours, encoding="utf-8")
+        self._config.write_bytes(self._written(self._settings, action))
+
+    def _written(self, settings: Mapping[str, Json], action: str) -> bytes:
+        ours = configuration.complete(self.name, self._address, self._store, self._cluster, settings)
+        try:
+            return configuration.written(ours, self._adapter, action)
+        except TargetError as error:
+            raise type(error)(self._secrets.redact(str(error))) from None
 
     def _end(self, number: signal.Signals, seconds: float | None = None) -> bool:
         """Send a signal to the server's process group and return whether the server exited in time."""
@@ -275,9 +306,13 @@ def _is_taken(address: tuple[str, int]) -> bool:
     return True
 
 
-def _greets(address: tuple[str, int]) -> bool:
+def _greets(target: str) -> bool:
+    access = access_of(target)
+    if access.tls_first:
+        # No INFO precedes the handshake, and a failed handshake is better reported by the first real connection.
+        return _is_taken(access.addresses[0])
     try:
-        with socket.create_connection(address, timeout=_GREETING_SECONDS) as connection:
+        with socket.create_connection(access.addresses[0], timeout=_GREETING_SECONDS) as connection:
             return connection.recv(4) == b"INFO"
     except OSError:
         return False

@@ -7,11 +7,15 @@ from collections.abc import Mapping, Sequence
 from types import TracebackType
 from typing import Final, Self, final
 
-from refjs.conform.link import Arrival, Link, SocketLink, TargetError, login_of, parse_url
+from refjs.conform.access import at_any_port
+from refjs.conform.link import Arrival, Link, SocketLink, TargetError, parse_url
 from refjs.conform.matching import Json
+from refjs.conform.owned.configuration import UnsupportedError
 from refjs.conform.owned.server import HOST, OwnedServer, free_port
 from refjs.conform.vector import Need, Operation, Reload, Restart, Start, Stop, Vector
 from refjs.types.units import Nanos
+
+NO_SETTING: Final = "not run: the adapter cannot express the vector's settings"
 
 _AT_A_TIME: Final = 2
 """The number of vectors that may restart a server concurrently, each on its own server."""
@@ -76,14 +80,14 @@ class ServerPool:
     def __init__(self, command: str, url: str | None = None) -> None:
         self._command = command
         self._server = OwnedServer(command, url)
-        self._url = url
+        self._other_url = at_any_port(url or "")
         self.apart = self._server.takes_address
         """Whether the vectors that need to control a server get dedicated servers."""
         self._racks = [ServerGroup({"": self._server})]
         self._free: queue.SimpleQueue[ServerGroup] = queue.SimpleQueue()
         self._clusters: dict[tuple[str, ...], queue.SimpleQueue[ServerGroup]] = {}
         if self.apart:
-            self._racks += [ServerGroup({"": OwnedServer(command)}) for _ in range(_AT_A_TIME)]
+            self._racks += [ServerGroup({"": OwnedServer(command, self._other_url)}) for _ in range(_AT_A_TIME)]
         for group in self._racks[self.apart :]:
             self._free.put(group)
 
@@ -101,7 +105,7 @@ class ServerPool:
     @property
     def url(self) -> str:
         """The URL of the shared server, including any credentials."""
-        return self._url or self._server.url
+        return self._server.target
 
     @property
     def at_a_time(self) -> int:
@@ -112,8 +116,13 @@ class ServerPool:
         """Reserve servers for the vector and return a ``Link`` to them. Block until servers are available."""
         if vector.servers and self.apart:
             free = self._clusters.setdefault(tuple(vector.servers), queue.SimpleQueue())
-            return OwnedLink(self._cluster(vector.servers, free), free, login_of(self.url))
-        return OwnedLink(self._free.get(), self._free, login_of(self.url))
+            return OwnedLink(self._cluster(vector.servers, free), free)
+        return OwnedLink(self._free.get(), self._free)
+
+    def restore(self) -> None:
+        """Start the shared server again if a vector that had to borrow it has left it stopped."""
+        if not self.apart:
+            self._racks[0].prepare()
 
     def close(self) -> None:
         """Stop all servers and delete their stores."""
@@ -125,7 +134,7 @@ class ServerPool:
         try:
             return free.get_nowait()
         except queue.Empty:
-            group = ServerGroup({name: OwnedServer(self._command, name=name) for name in names})
+            group = ServerGroup({name: OwnedServer(self._command, self._other_url, name=name) for name in names})
             group.tainted = True  # The routes between the servers are not configured yet.
             self._racks.append(group)
             return group
@@ -147,15 +156,27 @@ class OwnedLink(Link):
     ``close_all`` puts the server group back in the ``free`` queue, so that another vector can use it.
     """
 
-    def __init__(self, group: ServerGroup, free: queue.SimpleQueue[ServerGroup], login: Mapping[str, str]) -> None:
-        self.login = login
+    def __init__(self, group: ServerGroup, free: queue.SimpleQueue[ServerGroup]) -> None:
         self._rack = group
         self._free = free
-        self._sockets = SocketLink(group.server("").url)
+        self._sockets = SocketLink(group.server("").target)
+        self.login = self._sockets.login
         self._prepared = False
 
     def grants(self, need: Need) -> bool:
         return need is Need.RESTART or self._rack.configurable
+
+    def credentials(self, conn: str, /) -> Mapping[str, str]:
+        return self._sockets.credentials(conn)
+
+    def admit(self, vector: Vector) -> str:
+        try:
+            for step in vector.operations:
+                if isinstance(step, Restart | Reload) and step.config is not None:
+                    self._rack.server("").check_settings(step.config, "reload" if isinstance(step, Reload) else "start")
+        except UnsupportedError:
+            return NO_SETTING
+        return super().admit(vector)
 
     def open(self, conn: str, server: str = "") -> None:
         self._prepare()

@@ -19,7 +19,6 @@ from typing import Final
 from refjs.conform import corpus, families, vector
 from refjs.conform.corpus import Entry
 from refjs.conform.matching import Json, PatternError
-from refjs.conform.releases import meant_by
 from refjs.conform.reports.as_vector import NoVectorError, as_vector, id_of
 from refjs.conform.traces.builder import Case
 from refjs.terminal import Progress
@@ -33,11 +32,6 @@ workers.
 """
 _UNUSUAL: Final = re.compile(r"[^\w=.,+-]+")
 _LONGEST: Final = 80
-
-
-def profile_for(version: str) -> Profile:
-    """Return the release profile that a server of this version must match, or the newest one for unknown versions."""
-    return profile(meant_by(version))
 
 
 def choose(globs: Sequence[str], requirements: Sequence[str], wanted: Profile = DEFAULT) -> list[Case]:

@@ -16,6 +16,7 @@ from rich.text import Text
 
 from refjs.conform import report
 from refjs.conform.deviation import Deviation
+from refjs.conform.flags import write_scorecard
 from refjs.conform.matching import Json
 from refjs.conform.redaction import Secrets
 from refjs.conform.report import counted
@@ -27,6 +28,7 @@ from refjs.conform.reports.scripts import scripts_of
 from refjs.conform.reports.severity import by_urgency
 from refjs.conform.reports.summary import identity, plain, sentence, title_of
 from refjs.conform.run import Report, Verdict
+from refjs.conform.scorecard import Scorecard, scorecard_of
 from refjs.terminal import Progress, printable
 
 MET: Final = 0
@@ -103,12 +105,14 @@ def write_reports(
     new = [each for each in found if identity(each) not in excused]
     if verdicts is not None and not new:
         verdicts = excuse(verdicts)
-    if verdicts is not None:
-        report.print_report(console, verdicts, verbose=args.verbose)
+    card = None if verdicts is None else scorecard_of(verdicts, new, args.level)
+    if verdicts is not None and card is not None:
+        report.print_report(console, verdicts, card, verbose=args.verbose)
+        write_scorecard(args, card)
     _print_summary(console, new, len(found) - len(new))
     with Progress("Writing reports"):
-        _write_files(args, found, excused, target, verdicts)
-    return NOT_MET if new else MET
+        _write_files(args, found, excused, target, verdicts, card)
+    return NOT_MET if new or (card is not None and card.lacks_wanted_level) else MET
 
 
 def excuse(verdicts: Report) -> Report:
@@ -128,11 +132,13 @@ def _write_files(
     excused: Mapping[str, str],
     target: str,
     verdicts: Report | None,
+    card: Scorecard | None,
 ) -> None:
     shown = found[:_WITH_SCRIPTS] if args.json is not None or args.html is not None else []
     scripts = {identity(each): scripts_of(each) for each in shown if not each.missing}
     if args.json is not None:
         described: Mapping[str, Json] = {"target": target} if verdicts is None else report.as_json(verdicts)
+        described = described if card is None else {**described, "scorecard": card.as_json()}
         text = json.dumps(
             {**described, "deviations": [deviation_json(each, excused, scripts) for each in found]}, indent=2
         )

@@ -420,7 +420,7 @@ def play(
     players = {str(index): Player(trace, prefixes[index], checks=checks) for index, trace in enumerate(traces)}
     for name, player in players.items():
         link.open(name)
-        link.send(name, player.greeting(link.login))
+        link.send(name, player.greeting(link.credentials(name)))
     await_pongs(link, players, _GREETING_TIMEOUT)
     start = link.now() + _LEAD
     for index, player in enumerate(players.values()):
@@ -499,7 +499,7 @@ class _PlayerGroup:
             player.recording.killed |= kill
             self._link.close(name)
             self._link.open(name)
-            self._link.send(name, player.reconnect(left, now, self._link.login))
+            self._link.send(name, player.reconnect(left, now, self._link.credentials(name)))
         await_pongs(self._link, self._players, _GREETING_TIMEOUT)
         held, self._held = self._held, {}
         for name in held:

@@ -60,7 +60,7 @@ class Stage:
         """Open a connection for a trace and return its name. Raise ``TargetError`` if the server is unreachable."""
         name = str(next(self._names))
         self.link.open(name)
-        self.link.send(name, performer.player.greeting(self.link.login))
+        self.link.send(name, performer.player.greeting(self.link.credentials(name)))
         self._parts[name] = _Part(performer, self.link.now())
         return name
 

@@ -1,0 +1,53 @@
+"""Finds the streams that the vectors of a run have left on a server, and tries once more to delete them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
+from typing import Final
+
+from refjs.conform.interpreter import VectorRun
+from refjs.conform.link import Link, TargetError
+from refjs.conform.vector import Connect, Message, Request, Vector
+
+_API: Final = "$JS.API.STREAM."
+_MOST_PAGES: Final = 100
+_NAMES: Final = Message(json={"total": {"$type": "int"}, "streams": {"$as": "names"}})
+
+
+def sweep(connect: Callable[[], Link], tokens: Collection[str]) -> list[str] | None:
+    """Delete the streams whose names contain one of ``tokens``, and return the names of those that remain.
+
+    All tokens have the same length. Returns None if the server does not list its streams.
+    """
+    names = _listed(connect, tokens)
+    if names:
+        _ask(connect, [Request(subject=f"{_API}DELETE.{name}") for name in names])
+        return _listed(connect, tokens)
+    return names
+
+
+def _listed(connect: Callable[[], Link], tokens: Collection[str]) -> list[str] | None:
+    names: dict[str, None] = {}
+    for _ in range(_MOST_PAGES):
+        asked = _ask(connect, [Request(subject=f"{_API}NAMES", json={"offset": len(names)}, expect=_NAMES)])
+        if asked.failures:
+            return None
+        page, known = asked.scope.get("names"), len(names)
+        names |= dict.fromkeys(map(str, page if isinstance(page, list) else ()))
+        if len(names) == known:
+            break
+    size = len(next(iter(tokens), ""))
+    ours = (name for name in names if any(name[at : at + size] in tokens for at in range(len(name))))
+    return [name for name in ours if name.isprintable() and not {*name} & {*" {}"}]
+
+
+def _ask(connect: Callable[[], Link], requests: Sequence[Request]) -> VectorRun:
+    link = connect()
+    asking = VectorRun(link, {"u": f"sweep{link.now()}"})
+    try:
+        asking.run(Vector(id="", title="", requirements=[], steps=[Connect(), *requests]))
+    finally:
+        with suppress(TargetError):
+            link.close_all()
+    return asking

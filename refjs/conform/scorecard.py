@@ -1,0 +1,177 @@
+"""Summarises a run by feature level, for the terminal, as Markdown and as an SVG badge."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from collections.abc import Collection, Iterable, Sequence
+from enum import StrEnum, unique
+from typing import Final, NamedTuple
+from xml.etree import ElementTree as ET
+
+from rich import box
+from rich.table import Table
+
+from refjs.conform.deviation import Deviation
+from refjs.conform.levels import Level, level_of, level_of_vector
+from refjs.conform.matching import Json
+from refjs.conform.run import BLOCKED, NO_LEVEL, Outcome, Report, Verdict
+from refjs.terminal import printable
+
+
+@unique
+class Result(StrEnum):
+    """The result of one level."""
+
+    PASS = "pass"  # noqa: S105 (not a password)
+    FAIL = "fail"
+    EXCUSED = "excused"  # The baseline lists every failure.
+    BLOCKED = "blocked"  # Nothing failed, but some vectors rely on an operation that is broken in another level.
+    MISSING = "missing"  # The user asked for the level, but the server lacks it.
+    UNSUPPORTED = "not supported"
+    UNTESTED = "not tested"
+
+
+_COLUMNS: Final = ("level", "result", "passed", "failed", "not run", "findings")
+_STYLES: Final = {
+    Result.PASS: "green",
+    Result.FAIL: "bold red",
+    Result.MISSING: "bold red",
+    Result.EXCUSED: "yellow",
+    Result.BLOCKED: "yellow",
+}
+_MARKUP: Final = re.compile(r"[\\`*_\[\]<>&|~$@#!:]")
+_LABEL: Final = "NATS conformance"
+_CHARACTER: Final = 6.5
+"""The width that the badge gives to one character, in pixels."""
+_PADDING: Final = 6
+_NEARLY: Final = 90
+"""The lowest score, in percent, for a yellow badge instead of a red one."""
+
+
+class Row(NamedTuple):
+    """The numbers of one level. ``blocked`` counts those of the ``not_run`` vectors that rely on a failed vector."""
+
+    level: Level
+    result: Result
+    passed: int
+    failed: int
+    not_run: int
+    blocked: int
+    findings: int
+
+    @property
+    def cells(self) -> list[str]:
+        """The texts of the row's columns."""
+        counts = (self.passed, self.failed, self.not_run, self.findings)
+        is_absent = self.result in {Result.UNSUPPORTED, Result.MISSING}
+        return [self.level, self.result, *(f"{count:,}" if count and not is_absent else "-" for count in counts)]
+
+
+class Scorecard(NamedTuple):
+    """The result of each level that the run had vectors for."""
+
+    server: str
+    rows: Sequence[Row]
+
+    @property
+    def percent(self) -> int:
+        """The share of the applicable vectors that passed. It is rounded down, so 100 means that none failed."""
+        passed = sum(row.passed for row in self.rows)
+        return 100 * passed // (passed + sum(row.failed + row.blocked for row in self.rows) or 1)
+
+    @property
+    def lacks_wanted_level(self) -> bool:
+        """Whether the server lacks a level that the user asked for."""
+        return any(row.result is Result.MISSING for row in self.rows)
+
+    @property
+    def summary(self) -> str:
+        """The score in one sentence."""
+        passed = sum(row.passed for row in self.rows)
+        applicable = passed + sum(row.failed + row.blocked for row in self.rows)
+        return f"Passed {self._levels} and {passed:,} of {applicable:,} applicable vectors ({self.percent} %)."
+
+    @property
+    def _levels(self) -> str:
+        return f"{sum(row.result is Result.PASS for row in self.rows)} of {len(self.rows)} levels"
+
+    def as_table(self) -> Table:
+        """Return the scorecard for the terminal."""
+        table = Table(box=box.SQUARE)
+        for name in _COLUMNS:
+            table.add_column(name, justify="left" if name in _COLUMNS[:2] else "right", no_wrap=True)
+        for row in self.rows:
+            table.add_row(*row.cells, style=_STYLES.get(row.result, "dim"))
+        return table
+
+    def as_markdown(self) -> str:
+        """Return the scorecard as a Markdown section."""
+        server = _MARKUP.sub(r"\\\g<0>", printable(self.server))
+        lines = [
+            [name.capitalize() for name in _COLUMNS],
+            ["---"] * 2 + ["---:"] * 4,
+            *(row.cells for row in self.rows),
+        ]
+        table = "".join(f"| {' | '.join(cells)} |\n" for cells in lines)
+        return f"## {_LABEL}\n\nServer: {server}\n\n{table}\n{self.summary}\n"
+
+    def as_json(self) -> dict[str, Json]:
+        """Return the scorecard for the JSON report."""
+        return {"percent": self.percent, "levels": [row._asdict() for row in self.rows]}
+
+    def as_badge(self) -> str:
+        """Return a self-contained SVG badge with the number of passed levels and the score."""
+        texts = (_LABEL, f"{self._levels}, {self.percent}%")
+        widths = [round(len(text) * _CHARACTER) + 2 * _PADDING for text in texts]
+        size = {"width": str(sum(widths)), "height": "20", "role": "img", "aria-label": ": ".join(texts)}
+        svg = ET.Element("svg", {"xmlns": "http://www.w3.org/2000/svg", **size})
+        ET.SubElement(svg, "title").text = self.summary
+        font = {"fill": "#fff", "font-family": "Verdana,DejaVu Sans,sans-serif", "font-size": "11", "y": "14"}
+        for text, left, width, colour in zip(texts, (0, widths[0]), widths, ("#555", self._colour), strict=True):
+            ET.SubElement(svg, "rect", x=str(left), width=str(width), height="20", fill=colour)
+            ET.SubElement(svg, "text", font, x=str(left + _PADDING), textLength=str(width - 2 * _PADDING)).text = text
+        return ET.tostring(svg, encoding="unicode") + "\n"
+
+    @property
+    def _colour(self) -> str:
+        results = {row.result for row in self.rows} - {Result.UNSUPPORTED, Result.UNTESTED}
+        if results == {Result.PASS}:
+            return "#2e7d32"
+        return "#9a6700" if self.percent >= _NEARLY else "#c62828"
+
+
+def scorecard_of(report: Report, findings: Iterable[Deviation], wanted: Collection[Level] = ()) -> Scorecard:
+    """Return the scorecard of a run. ``findings`` are the deviations that fail the run."""
+    found = Counter(map(level_of, findings))
+    outcomes: dict[Level, list[Outcome]] = {level: [] for level in Level}
+    for outcome in report.outcomes:
+        outcomes[level_of_vector(outcome.entry.vector)].append(outcome)
+    rows = [
+        _row(level, each, found[level], is_wanted=level in wanted)
+        for level, each in outcomes.items()
+        if each or found[level]
+    ]
+    version, checked_as = report.profile.version, report.profile.checked_as
+    checked = "" if version == checked_as else f", checked as nats-server {checked_as}"
+    return Scorecard(f"{report.target}, version {version}{checked}", rows)
+
+
+def _row(level: Level, outcomes: Sequence[Outcome], findings: int, *, is_wanted: bool) -> Row:
+    counts = Counter(each.verdict for each in outcomes)
+    passed = counts[Verdict.PASSED] + counts[Verdict.DEVIATES]
+    blocked = sum(each.reason.startswith(BLOCKED) for each in outcomes)
+    if findings or counts[Verdict.FAILED]:
+        result = Result.FAIL
+    elif counts[Verdict.EXPECTED]:
+        result = Result.EXCUSED
+    elif blocked:
+        result = Result.BLOCKED
+    elif passed:
+        result = Result.PASS
+    elif all(each.reason.startswith(NO_LEVEL) for each in outcomes):
+        result = Result.MISSING if is_wanted else Result.UNSUPPORTED
+    else:
+        result = Result.UNTESTED
+    failed = counts[Verdict.FAILED] + counts[Verdict.EXPECTED]
+    return Row(level, result, passed, failed, counts[Verdict.SKIPPED], blocked, findings)

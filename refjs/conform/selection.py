@@ -1,0 +1,114 @@
+"""Selects the generated tests that apply to a server, and removes from random traces the features that it lacks."""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Final, NamedTuple
+
+import msgspec
+
+from refjs.conform.frames import bytes_of
+from refjs.conform.levels import Level, highest, is_exclusive, needed_by_trace
+from refjs.conform.matching import Json
+from refjs.conform.traces.builder import Case
+from refjs.conform.traces.trace import Request, Step, Subscribe, Trace
+from refjs.conform.vector import Pub, Send, Sub, Vector
+from refjs.conform.vector import Request as VectorRequest
+from refjs.subject.grammar import matches
+
+_RAW_OPERATION: Final = re.compile(r"^(sub|h?pub)[ \t]+(\S+)", re.IGNORECASE | re.MULTILINE)
+_NOT_GENERATED: Final = frozenset({Level.CORE, Level.HEADERS, Level.AUTHENTICATION, Level.CLUSTERING})
+"""The levels to which no generated test belongs."""
+
+
+class Selection(NamedTuple):
+    """The levels that generated tests may use. By default, every test is selected."""
+
+    unusable: frozenset[Level] = frozenset()
+    """The levels that the server lacks, or whose basic operations are broken."""
+    wanted: frozenset[Level] = frozenset()
+    """The levels that the user asked for, or an empty set for all levels."""
+    echo: bool = True
+    """Whether a connection receives its own messages."""
+
+    @property
+    def is_empty(self) -> bool:
+        """Whether no generated test is selected."""
+        return Level.STREAMS in self.unusable or not (self.wanted or set(Level)) - self.unusable - _NOT_GENERATED
+
+    def includes(self, trace: Trace) -> bool:
+        """Return whether ``trace`` is selected."""
+        if self == Selection():
+            return True
+        needed = needed_by_trace(trace)
+        is_wanted = not self.wanted or highest(needed) in self.wanted
+        return is_wanted and needed.isdisjoint(self.unusable) and (self.echo or not hears_itself(trace))
+
+    def of_generated(self, cases: Iterable[Case]) -> Iterator[Case]:
+        """Yield the selected cases that can run while other traces use the same server."""
+        return (case for case in cases if self.includes(case.trace) and not is_exclusive(case.trace))
+
+    def of_random(self, cases: Iterable[Case]) -> Iterator[Case]:
+        """Yield random traces without the steps, fields and headers that belong to levels that are not selected.
+
+        Almost every random trace uses several levels, so omitting whole traces would leave none.
+        """
+        unwanted = set(Level) - self.wanted - _NOT_GENERATED - {Level.STREAMS} if self.wanted else set()
+        banned = self.unusable | unwanted
+        for case in cases:
+            steps = [kept for step in case.trace.steps if (kept := _without(step, banned)) is not None]
+            trace = Trace(steps=steps, end=case.trace.end)
+            if not self.echo and hears_itself(trace):
+                trace = Trace(steps=[step for step in steps if not isinstance(step, Subscribe)], end=trace.end)
+            yield case._replace(trace=trace)
+
+
+def _without(step: Step, banned: frozenset[Level]) -> Step | None:
+    """Return ``step`` without the headers and fields that need a banned level, or None if the step itself needs one."""
+    if not isinstance(step, Request) or not banned or _is_allowed(step, banned):
+        return step
+    bare = msgspec.structs.replace(step, headers={}, json=None)
+
+    def is_allowed(**changes: Json) -> bool:
+        return _is_allowed(msgspec.structs.replace(bare, **changes), banned - {Level.PULL_CONSUMERS})
+
+    headers = {name: value for name, value in step.headers.items() if is_allowed(headers={name: value})}
+    body = step.json
+    if isinstance(body, dict):
+        config = body.get("config")
+        if isinstance(config, dict):
+            kept = {name: value for name, value in config.items() if is_allowed(json={name: value})}
+            body = {**body, "config": kept}
+        body = {name: value for name, value in body.items() if is_allowed(json={name: value})}
+    reduced = msgspec.structs.replace(step, headers=headers, json=body)
+    return reduced if _is_allowed(reduced, banned) else None
+
+
+def _is_allowed(step: Request, banned: frozenset[Level]) -> bool:
+    return banned.isdisjoint(needed_by_trace(Trace(steps=[step], end=0)))
+
+
+def hears_itself(test: Vector | Trace) -> bool:
+    """Return whether a connection of a test publishes on a subject to which that connection subscribes."""
+    subscribed: defaultdict[str, list[str]] = defaultdict(list)
+    for conn, is_subscription, subject in _traffic(test):
+        if is_subscription:
+            subscribed[conn].append(subject)
+        elif any(matches(bytes_of(each), bytes_of(subject)) for each in subscribed[conn]):
+            return True
+    return False
+
+
+def _traffic(test: Vector | Trace) -> Iterator[tuple[str, bool, str]]:
+    """Yield each subscription and publish as its connection, whether it is a subscription, and its subject."""
+    steps: Sequence[object] = test.steps if isinstance(test, Trace) else test.flat_steps
+    raw: defaultdict[str, str] = defaultdict(str)
+    for step in steps:
+        if isinstance(step, Sub | Subscribe | Pub | Request | VectorRequest):
+            yield getattr(step, "on", ""), isinstance(step, Sub | Subscribe), step.subject
+        elif isinstance(step, Send):
+            raw[step.on] += step.text or ""
+    for conn, text in raw.items():
+        yield from ((conn, name.lower() == "sub", subject) for name, subject in _RAW_OPERATION.findall(text))

@@ -1,0 +1,192 @@
+"""Finds out which feature levels a server has, and which basic operations are broken, before any other test runs.
+
+The vectors in the ``basics`` area run first. Some of them detect a level. The others check an operation that many
+vectors rely on, so that a fault in that operation is reported once, under its own rule.
+"""
+
+from __future__ import annotations
+
+import re
+import secrets
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
+from dataclasses import field, replace
+from typing import Final, NamedTuple, final
+
+from refjs.conform import corpus
+from refjs.conform.corpus import NO_FEATURE, OTHER_RELEASE, Entry, Profile
+from refjs.conform.interpreter import CLOSED
+from refjs.conform.levels import BASICS, Level, highest, level_of_vector, needed_by_vector
+from refjs.conform.owned.server_pool import NO_SETTING, ServerPool
+from refjs.conform.run import BLOCKED, NO_LEVEL, LinkFactory, Outcome, Report, Verdict, probe, run
+from refjs.conform.selection import Selection, hears_itself
+from refjs.conform.vector import Expect, Pub, Recv, Request, Vector
+from refjs.lazy_dataclass import dataclass
+
+_RAW_DELIVERY: Final = re.compile(r"^H?MSG ", re.MULTILINE)
+_RAW_REPLY: Final = re.compile(r"^(?:MSG(?: \S+){4}|HMSG(?: \S+){5})\r$", re.MULTILINE)
+
+
+def _receives(vector: Vector, raw: re.Pattern[str]) -> bool:
+    return any(isinstance(step, Recv) and raw.search(step.text or "") for step in vector.flat_steps)
+
+
+def _uses_delivery(vector: Vector) -> bool:
+    return any(isinstance(step, Request | Expect) for step in vector.flat_steps) or _receives(vector, _RAW_DELIVERY)
+
+
+def _uses_replies(vector: Vector) -> bool:
+    replies = (isinstance(step, Request) or (isinstance(step, Pub) and step.reply) for step in vector.flat_steps)
+    return any(replies) or _receives(vector, _RAW_REPLY)
+
+
+class _Basic(NamedTuple):
+    """The meaning of one vector of the ``basics`` area."""
+
+    optional: bool = False
+    """Whether a failure means that the server lacks the vector's level, rather than that the server has a bug."""
+    is_used_by: Callable[[Vector], bool] | None = None
+    """Selects the vectors that rely on this one. By default, these are the vectors that need its level."""
+
+
+_ECHO: Final = "echo"
+_STAGES: Final[tuple[Mapping[str, _Basic], ...]] = (
+    {"delivery": _Basic(is_used_by=_uses_delivery)},
+    {
+        _ECHO: _Basic(is_used_by=hears_itself),
+        "reply": _Basic(is_used_by=_uses_replies),
+        "headers": _Basic(),
+        "authentication": _Basic(optional=True),
+        "routing": _Basic(optional=True),
+    },
+    {"streams": _Basic()},
+    {"stream_delete": _Basic()},
+    dict.fromkeys(
+        ("pull_consumers", "push_consumers", "key_value", "object_store", "mirrors", "extensions"),
+        _Basic(optional=True),
+    ),
+)
+"""The basic vectors by file name. Each stage relies on the stages before it."""
+_BY_NAME: Final = {name: basic for stage in _STAGES for name, basic in stage.items()}
+
+
+@final
+@dataclass(slots=True)
+class Survey:
+    """The levels that a server lacks, and the basic vectors that it fails."""
+
+    profile: Profile
+    wanted: frozenset[Level]
+    """The levels that the user asked for. If the set is empty, every level that the server has is tested."""
+    absent: set[Level] = field(default_factory=set)
+    broken: list[Entry] = field(default_factory=list)
+    leftovers: list[str] = field(default_factory=list)
+    _outcomes: dict[str, Outcome] = field(default_factory=dict)
+
+    @property
+    def selection(self) -> Selection:
+        """The generated tests that are worth running on this server."""
+        levels = {_blocked_level(entry) for entry in self.broken if entry.name != _ECHO}
+        levels |= set() if "jetstream" in self.profile.features else {Level.STREAMS}
+        echo = all(entry.name != _ECHO for entry in self.broken)
+        return Selection(frozenset(self.absent | levels), self.wanted, echo=echo)
+
+    def split(self, entries: Iterable[Entry]) -> tuple[list[Entry], list[Outcome]]:
+        """Return the vectors that still have to run, and the outcomes of the vectors that ran or cannot run.
+
+        Vectors of levels that the user did not ask for are omitted, unless they explain why others cannot run.
+        """
+        left, decided = [], []
+        for entry in entries:
+            if self.wanted and level_of_vector(entry.vector) not in self.wanted and entry not in self.broken:
+                continue
+            outcome = self._outcomes.get(entry.vector.id) or self._skipped(entry)
+            if outcome is None:
+                left.append(entry)
+            else:
+                decided.append(outcome)
+        return left, decided
+
+    def runnable(self, entries: Iterable[Entry]) -> Iterator[Entry]:
+        """Yield the generated vectors that rely on no broken operation."""
+        return (entry for entry in entries if not self.broken or self._skipped(entry) is None)
+
+    def may_need(self, basic: Entry) -> bool:
+        """Return whether a basic vector can run, and whether its result can matter for the wanted levels."""
+        is_relevant = not (self.wanted and basic.vector.need) or level_of_vector(basic.vector) in self.wanted
+        return is_relevant and self._skipped(basic) is None
+
+    def _skipped(self, entry: Entry) -> Outcome | None:
+        needed = needed_by_vector(entry.vector)
+        if lacking := needed & self.absent:
+            return Outcome(entry, Verdict.SKIPPED, f"{NO_LEVEL}{highest(lacking)}")
+        for basic in self.broken:
+            is_used_by = _BY_NAME[basic.name].is_used_by
+            if level_of_vector(basic.vector) in needed if is_used_by is None else is_used_by(entry.vector):
+                return Outcome(entry, Verdict.SKIPPED, f"{BLOCKED}{basic.vector.id}")
+        return None
+
+    def note(self, outcome: Outcome, required: Collection[Level]) -> None:
+        """Record the outcome of a basic vector. A level in ``required`` is broken, not absent, if its vector fails."""
+        entry, level = outcome.entry, level_of_vector(outcome.entry.vector)
+        lacks = outcome.reason.startswith((NO_FEATURE, OTHER_RELEASE, NO_SETTING))
+        if _has_failed(outcome):
+            assert outcome.failure is not None
+            # A server that only lacks a feature does not drop the client for asking.
+            lacks = _BY_NAME[entry.name].optional and level not in required and outcome.failure.actual != CLOSED
+            if not lacks:
+                self.broken.append(entry)
+        if lacks:
+            self.absent.add(level)
+            outcome = Outcome(entry, Verdict.SKIPPED, f"{NO_LEVEL}{level}")
+        self._outcomes[entry.vector.id] = outcome
+
+    def completed(self, report: Report, decided: Iterable[Outcome]) -> Report:
+        """Return ``report`` with the outcomes that ``split`` returned."""
+        return replace(report, outcomes=[*decided, *report.outcomes], leftovers=[*self.leftovers, *report.leftovers])
+
+
+def _blocked_level(entry: Entry) -> Level:
+    """Return the level that no generated test may need if a basic vector has failed. All of them need streams."""
+    level = level_of_vector(entry.vector)
+    return Level.STREAMS if level is Level.CORE else level
+
+
+def _has_failed(outcome: Outcome) -> bool:
+    return outcome.verdict in {Verdict.FAILED, Verdict.EXPECTED}
+
+
+def survey(
+    connect: LinkFactory,
+    *,
+    pool: ServerPool | None = None,
+    release: str | None = None,
+    wanted: Collection[Level] = (),
+    is_cluster: bool = False,
+    baseline: Mapping[str, str] | None = None,
+) -> Survey:
+    """Run the basic vectors. Raise ``TargetError`` if the server is unreachable.
+
+    The server must have the levels in ``wanted``. With ``is_cluster``, it must also route messages between servers.
+    """
+    found = Survey(probe(connect, release), frozenset(wanted))
+    required = {*wanted, *([Level.CLUSTERING] if is_cluster else [])}
+    basics = {
+        entry.name: entry for entry in corpus.read(sorted((corpus.VECTORS / BASICS).glob("*.json")), trusted=True)
+    }
+
+    def check(entries: list[Entry]) -> list[Outcome]:
+        if not entries:
+            return []
+        salt, jobs = secrets.token_hex(8), len(entries)
+        report = run("", connect, entries, salt=salt, jobs=jobs, baseline=baseline, pool=pool, release=release)
+        found.leftovers += report.leftovers
+        return report.outcomes
+
+    for stage in _STAGES:
+        entries = [basics[name] for name in stage if found.may_need(basics[name])]
+        outcomes = check(entries)
+        # A wrong verdict here would hide a whole level, so each failure is confirmed. A cluster has had time enough.
+        again = check([each.entry for each in outcomes if _has_failed(each) and not each.entry.vector.servers])
+        for outcome in {each.entry.name: each for each in [*outcomes, *again]}.values():
+            found.note(outcome, required)
+    return found
