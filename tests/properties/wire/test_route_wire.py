@@ -126,6 +126,7 @@ hellos = st.builds(
 
 BY_SLOTS = (
     RouteTo,
+    TracedHop,
     Message,
     GroupMessage,
     PeerInterest,
