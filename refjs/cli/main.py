@@ -45,6 +45,7 @@ COMMANDS: Final = {
         "serve -js -p 4222",
         unix_only=True,
     ),
+    "ctl": Command("refjs.control.command", "", "control time and faults on a test server", "ctl advance 1h"),
     "install-nats-server": Command(
         "refjs.server.commands.drop_in",
         "server",
@@ -147,8 +148,13 @@ def _run(name: str, words: list[str]) -> int:
         sys.path.append(_CLONE)
     module = importlib.import_module(command.module)
     if name == SERVE:
-        return int(module.main(words))
+        return int(module.main(words, _serve_testing))
     return int(importlib.import_module("refjs.cli.subcommand").run(module, [name, *words]))
+
+
+def _serve_testing(options: object, flags: object) -> int:
+    """Run ``refjs serve --testing``, whose code is in a higher layer than the server's."""
+    return int(importlib.import_module("refjs.control.serve").serve(options, flags))
 
 
 def _why_unavailable(name: str, error: ModuleNotFoundError) -> str:

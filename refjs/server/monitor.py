@@ -43,7 +43,7 @@ class Reply(NamedTuple):
     """An HTTP response from the monitoring endpoint.
 
     ``kind`` is the content type, and is empty for a response without a body. ``shared`` allows cross-origin access
-    (CORS). ``location`` is the target of a redirect.
+    (CORS). ``location`` is the target of a redirect. ``headers`` holds further header lines.
     """
 
     status: int
@@ -51,6 +51,7 @@ class Reply(NamedTuple):
     body: bytes
     shared: bool = True
     location: str = ""
+    headers: tuple[str, ...] = ()
 
 
 @final

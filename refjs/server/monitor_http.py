@@ -7,11 +7,11 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from email.utils import formatdate
 from http import HTTPStatus
-from typing import Final, TypeAlias, final
+from typing import Final, Protocol, TypeAlias, final
 
 import h11
 
@@ -41,6 +41,18 @@ _ERROR_TEXTS: Final = {
 _NOTHING: Final = Reply(HTTPStatus.OK, "", b"", shared=False)
 
 
+class Mount(Protocol):
+    """A handler for all paths that start with ``prefix``. Unlike monitoring, it sees the method, headers and body."""
+
+    prefix: str
+
+    def body_max(self, headers: Mapping[str, str]) -> int:
+        """Return the size of the largest body to read for a request with these headers."""
+
+    async def answer(self, method: str, path: str, headers: Mapping[str, str], body: bytes | None) -> Reply:
+        """Return the response to a request. ``body`` is None if it was not read completely."""
+
+
 @final
 class Malformed(Exception):  # noqa: N818 - the name describes the request
     """The HTTP request is malformed, so the connection must be closed."""
@@ -51,9 +63,11 @@ class Malformed(Exception):  # noqa: N818 - the name describes the request
         self.detail = detail
 
 
-async def serve_connection(answer: Answer, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+async def serve_connection(
+    answer: Answer, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, mount: Mount | None = None
+) -> None:
     """Serve the requests of one connection until either side closes the connection."""
-    conversation = _HttpConnection(answer, reader, writer)
+    conversation = _HttpConnection(answer, reader, writer, mount)
     try:
         while await conversation.answer_one():
             pass
@@ -68,8 +82,11 @@ async def serve_connection(answer: Answer, reader: asyncio.StreamReader, writer:
 
 @final
 class _HttpConnection:
-    def __init__(self, answer: Answer, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    def __init__(
+        self, answer: Answer, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, mount: Mount | None
+    ) -> None:
         self._answer = answer
+        self._mount = mount
         self._reader = reader
         self._writer = writer
         self._early = b""
@@ -79,7 +96,7 @@ class _HttpConnection:
 
     async def answer_one(self) -> bool:
         """Serve the next request, and return whether the connection can be reused."""
-        request = RequestReader()
+        request = RequestReader(keeps_body=self._mount is not None)
         if self._served and not self._early:  # An idle connection has no timeout between requests.
             self._early = await self._reader.read(_READ_SIZE)
             if not self._early:
@@ -90,7 +107,14 @@ class _HttpConnection:
                 is_whole = await self._read(request)
             if request.head is None:
                 return False
-            reply, head = self._reply(request.head), request.head
+            head, mount = request.head, self._mount_for(request.head)
+            if mount is None:
+                reply = self._reply(head)
+            else:
+                path, body = head.target.decode("ascii").partition("?")[0], b"".join(request.body or ())
+                reply = await mount.answer(
+                    head.method.decode("ascii"), path, _headers(head), body if is_whole else None
+                )
         except Malformed as fault:
             self._writer.write(_refusal(fault))
             return False
@@ -110,7 +134,7 @@ class _HttpConnection:
         try:
             request.receive(self._early)
             while not request.is_whole:
-                if request.head is not None and (request.is_withheld or _is_long(request)):
+                if request.head is not None and not self._admits_body(request, request.head):
                     return False
                 data = await self._reader.read(_READ_SIZE)
                 if not data:
@@ -122,6 +146,19 @@ class _HttpConnection:
                 raise _malformed(error) from error
             return False
         return True
+
+    def _mount_for(self, head: h11.Request) -> Mount | None:
+        mount = self._mount
+        return mount if mount is not None and head.target.startswith(mount.prefix.encode()) else None
+
+    def _admits_body(self, request: RequestReader, head: h11.Request) -> bool:
+        """Return whether to read the rest of a request's body. Only a mounted handler asks for a withheld body."""
+        mount = self._mount_for(head)
+        if _is_long(request, _BODY_MAX if mount is None else mount.body_max(_headers(head))):
+            return False
+        if mount is not None and request.is_withheld:
+            self._writer.write(b"HTTP/1.1 100 Continue\r\n\r\n")
+        return mount is not None or not request.is_withheld
 
     def _reply(self, head: h11.Request) -> Reply:
         """Validate the request line and headers, and return the response."""
@@ -158,9 +195,13 @@ class _HttpConnection:
                     pass
 
 
-def _is_long(request: RequestReader) -> bool:
+def _headers(head: h11.Request) -> dict[str, str]:
+    return {name.decode("ascii"): value.decode("latin-1") for name, value in head.headers}
+
+
+def _is_long(request: RequestReader, limit: int) -> bool:
     declared = [value for name, value in request.head.headers if name == b"content-length"] if request.head else []
-    return request.body_size > _BODY_MAX or any(int(size) > _BODY_MAX for size in declared)
+    return request.body_size > limit or any(int(size) > limit for size in declared)
 
 
 def _stays(head: h11.Request) -> bool:
@@ -181,7 +222,7 @@ def _encoded(reply: Reply, head: h11.Request, *, stays: bool) -> bytes:
         lines.append(f"Location: {reply.location}")
     if reply.status == HTTPStatus.NOT_FOUND:
         lines.append("X-Content-Type-Options: nosniff")
-    lines += [f"Date: {formatdate(usegmt=True)}", f"Content-Length: {len(reply.body)}"]
+    lines += [*reply.headers, f"Date: {formatdate(usegmt=True)}", f"Content-Length: {len(reply.body)}"]
     if stays == is_old:  # Send a Connection header only to override the HTTP version's keep-alive default.
         lines.append(f"Connection: {'keep-alive' if stays else 'close'}")
     return "\r\n".join([*lines, "", ""]).encode("latin-1") + (b"" if head.method == b"HEAD" else reply.body)

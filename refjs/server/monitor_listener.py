@@ -28,7 +28,7 @@ class MonitorListener:
         self._writers: set[asyncio.StreamWriter] = set()
         self.port = 0
 
-    async def open(self, monitor: Monitor, log: Log, sockets: Sockets) -> None:
+    async def open(self, monitor: Monitor, log: Log, sockets: Sockets, mount: monitor_http.Mount | None) -> None:
         """Start accepting monitoring connections."""
         ports = self._options.monitor
         if ports.port and ports.tls_port:
@@ -43,7 +43,7 @@ class MonitorListener:
 
         async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
             self._writers.add(writer)
-            await monitor_http.serve_connection(monitor.answer, reader, writer)
+            await monitor_http.serve_connection(monitor.answer, reader, writer, mount)
             self._writers.discard(writer)
 
         self._server = await asyncio.start_server(serve, sock=listener, ssl=context, backlog=BACKLOG)

@@ -13,7 +13,7 @@ import os
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, TypedDict, final
+from typing import TYPE_CHECKING, Any, Final, Protocol, TypedDict, final
 
 import refjs
 from refjs.account.claims.claim_fields import ClaimsError
@@ -27,7 +27,7 @@ from refjs.engine.leaf_options import LeafOptions
 from refjs.engine.options import BrokerOptions
 from refjs.server import operators
 from refjs.server.conf.values import ConfigError
-from refjs.server.event_loop import EventLoop, no_file
+from refjs.server.event_loop import EventLoop, Machine, no_file
 from refjs.server.facts import facts_of
 from refjs.server.greeting import greetings, jetstream_lines
 from refjs.server.links.leafnodes import LeafNodes
@@ -54,6 +54,7 @@ from refjs.types.units import ConnId, Nanos, ServerId
 if TYPE_CHECKING:
     from refjs.cluster.node import Node
     from refjs.server.links.routes import Endpoints, Routes
+    from refjs.server.monitor_http import Mount
     from refjs.server.monitor_listener import MonitorListener
 
 _WINDOW: Final = 32
@@ -65,12 +66,26 @@ append messages caps the unacknowledged data per follower at 8 MiB.
 _TEMPORARY: Final = "The option `default_js_domain` is a temporary backwards compatibility measure and will be removed"
 
 
-class _Dependencies(TypedDict):
+class Dependencies(TypedDict):
     """The services, such as storage and cryptography, that the server passes to the broker's constructor."""
 
     crypto: LibraryCrypto
     outside: ExternalServices
     process: Gauges
+
+
+class Harness(Protocol):
+    """The owner of a test server's core, which supplies the clock and the disk instead of the operating system."""
+
+    @property
+    def mount(self) -> Mount:
+        """The handler for additional paths on the monitoring port."""
+
+    def now(self) -> Nanos:
+        """Return the time on the core's clock."""
+
+    def machine(self, options: BrokerOptions, dependencies: Dependencies) -> Machine:
+        """Return the object that receives the events of the server's sockets."""
 
 
 def _identity_of(options: ServerOptions) -> Identity:
@@ -95,10 +110,13 @@ class Server:
     The future ``failure`` receives an exception after an internal error or a disk failure.
     """
 
-    def __init__(self, options: ServerOptions, log: Log, sockets: Sockets | None = None) -> None:
+    def __init__(
+        self, options: ServerOptions, log: Log, sockets: Sockets | None = None, harness: Harness | None = None
+    ) -> None:
         """Create a server that listens on ``sockets``. If no sockets are given, ``start`` opens new sockets."""
         self.options = options
         self._sockets = sockets
+        self._harness = harness
         self.log = log
         self._keys = _identity_of(options)
         self._crypto = LibraryCrypto()
@@ -110,7 +128,7 @@ class Server:
         self.met: Callable[[], object] = lambda: None
         """A callback that runs after the first connection is accepted."""
         self._clock = Clock()
-        self._started = self._clock.now()
+        self._started = (harness or self._clock).now()
         self._capacity = capacity_of(options.jetstream_dir)
         facts = facts_of(options, self._capacity, started=self._started, loaded=self._started)
         self._gauges = Gauges(facts, self._pending, self._stalled)
@@ -136,7 +154,7 @@ class Server:
         if self.options.default_js_domains:
             self.log.write(Level.WARN, _TEMPORARY)
         security = self._trust()
-        if self.options.jetstream:
+        if self.options.jetstream and self._harness is None:
             self._open_store()
         self._listeners = Listeners(self.options, sockets)
         self._leafnodes = LeafNodes(self.options.leafnodes or LeafConfig(), self.options, sockets)
@@ -144,9 +162,9 @@ class Server:
         self.port = self._listeners.client.port
         if self.options.cluster is not None and self.options.cluster.port:
             self._routes = self._join(self.options.cluster, sockets)
-        self.broker, member = self._new_broker(self._listeners.announcement(), security)
+        machine, member = self._new_machine(self._listeners.announcement(), security)
         self._node = EventLoop(
-            member if member is not None else self.broker,
+            machine,
             clock=self._clock,
             log=self.log,
             disk=self._disk,
@@ -171,6 +189,17 @@ class Server:
         """The client listeners, which are available after ``start``."""
         assert self._listeners is not None, "the server must be started first"
         return self._listeners
+
+    @property
+    def event_loop(self) -> EventLoop:
+        """The driver that connects the sockets to the core, which is available after ``start``."""
+        assert self._node is not None, "the server must be started first"
+        return self._node
+
+    @property
+    def monitor_port(self) -> int:
+        """The port of the monitoring listener, or 0 if there is none."""
+        return 0 if self._monitor is None else self._monitor.port
 
     def reload(self, options: ServerOptions) -> None:
         """Apply new options to the running server (CFG-RLD-002).
@@ -436,8 +465,8 @@ class Server:
         urls, ws_urls, leafnode_urls = self._elsewhere
         return replace(said, connect_urls=urls, ws_connect_urls=ws_urls, leafnode_urls=leafnode_urls)
 
-    def _new_broker(self, announcement: Announcement, security: SecurityConfig) -> tuple[Broker, Node | None]:
-        """Create the broker. Return the broker and its cluster node, which is None for a standalone server."""
+    def _new_machine(self, announcement: Announcement, security: SecurityConfig) -> tuple[Machine, Node | None]:
+        """Create the core. Return it and its cluster node, which is None for a standalone server."""
         limits = self.options.limits
         options = BrokerOptions(
             server_name=self.name,
@@ -472,10 +501,13 @@ class Server:
             cluster_name=self._routes.hello().cluster if self._routes is not None else "",
         )
         now, seed = self._clock.now(), int.from_bytes(os.urandom(8))
-        seams: _Dependencies = {"crypto": self._crypto, "outside": self._outside, "process": self._gauges}
+        seams: Dependencies = {"crypto": self._crypto, "outside": self._outside, "process": self._gauges}
+        if self._harness is not None:
+            return self._harness.machine(options, seams), None
         try:
             if self._routes is None:
-                return Broker(options, now=now, seed=seed, disk=self._disk, keys=self._store_keys(), **seams), None
+                self.broker = Broker(options, now=now, seed=seed, disk=self._disk, keys=self._store_keys(), **seams)
+                return self.broker, None
             from refjs.cluster.node import Node
             from refjs.cluster.options import ClusterOptions
 
@@ -494,7 +526,8 @@ class Server:
         except ClaimsError as error:
             raise StartError(str(error)) from error
         _set_placement(member, self.options)
-        return member.broker, member
+        self.broker = member.broker
+        return member, member
 
     def _store_keys(self) -> Keyring:
         js = self.options.js
@@ -511,7 +544,8 @@ class Server:
         from refjs.server.monitor_listener import MonitorListener
 
         self._monitor = MonitorListener(self.options)
-        await self._monitor.open(Monitor(node.look, self._gauges, self.options.monitor.base_path), self.log, sockets)
+        monitor = Monitor(node.look, self._gauges, self.options.monitor.base_path)
+        await self._monitor.open(monitor, self.log, sockets, None if self._harness is None else self._harness.mount)
 
     def _unhandled(self, _loop: asyncio.AbstractEventLoop, context: dict[str, Any]) -> None:
         """Handle an uncaught exception from the event loop.

@@ -4,6 +4,8 @@ pytest loads the plugin automatically when refjs is installed. Each of the follo
 server:
 
 - ``refjs_server``: a JetStream server on a free port, with an ``advance`` method that moves its clock forward.
+- ``refjs_sync`` and ``refjs_async``: a test server with a clock that real clients survive, faults and snapshots
+  (docs/testing.md). The marker ``refjs`` passes options, such as ``@pytest.mark.refjs(size=3, frozen=True)``.
 - ``virtual_server``: a server that uses no sockets and runs in virtual time.
 
 pytest loads the refjs plugin even for projects that use no refjs fixture. To keep pytest's startup fast, the plugin
@@ -12,29 +14,104 @@ imports the server code only when a test requests a refjs fixture.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import TYPE_CHECKING
+from collections.abc import Generator, Iterator
+from contextlib import contextmanager, suppress
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Final
 
 import pytest
 
 from refjs.lazy_names import missing_extra
 
 if TYPE_CHECKING:
+    from refjs.control.client import AsyncControl, Control
     from refjs.testing.inprocess import InProcessServer
     from refjs.testing.virtual import VirtualServer
+
+_SERVER: Final = pytest.StashKey["Control"]()
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Register the marker ``refjs``."""
+    config.addinivalue_line(
+        "markers", "refjs(size, frozen, start, snapshot, seed): options for refjs_sync and refjs_async"
+    )
+
+
+@contextmanager
+def _needs_server_extra(fixture: str) -> Iterator[None]:
+    """Turn a missing dependency of the server into a failure that says what to install."""
+    try:
+        yield
+    except ModuleNotFoundError as error:
+        missing = error.name or ""
+        if missing.partition(".")[0] == "refjs":
+            raise  # The missing module is part of refjs, so suggesting a pip extra would not help.
+        message = missing_extra(f"the fixture {fixture}", "server", missing)
+        raise pytest.fail.Exception(message, pytrace=False) from None
+
+
+@pytest.fixture(scope="session")
+def refjs_hub() -> Iterator[Control]:
+    """Provide the test server that creates the servers of all tests, and that holds the snapshots."""
+    with _needs_server_extra("refjs_hub"):
+        from refjs.control.local import LocalHub  # noqa: PLC0415 - imported on first use
+    with LocalHub() as control:
+        yield control
+
+
+@pytest.fixture
+def refjs_sync(refjs_hub: Control, request: pytest.FixtureRequest) -> Iterator[Control]:
+    """Provide a new test server at ``refjs_sync.url``, with blocking methods such as ``advance("1h")``."""
+    from refjs.control.fields import ControlError  # noqa: PLC0415 - imported on first use
+
+    markers = reversed(list(request.node.iter_markers("refjs")))  # The closest marker wins.
+    try:
+        server = refjs_hub.create(**{name: value for marker in markers for name, value in marker.kwargs.items()})
+    except ControlError as error:
+        raise pytest.fail.Exception(f"refjs: {error}", pytrace=False) from None
+    request.node.stash[_SERVER] = server
+    yield server
+    try:
+        server.call("status")  # This fails if the server has stopped after an internal error.
+    except ControlError as error:
+        if error.code != HTTPStatus.NOT_FOUND:  # A test may delete its own server.
+            raise
+    finally:
+        with suppress(ControlError):
+            server.call("delete")
+
+
+@pytest.fixture
+def refjs_async(refjs_sync: Control) -> AsyncControl:
+    """Provide the same test server as ``refjs_sync``, with awaitable methods. This needs no asyncio plugin."""
+    return refjs_sync.aio
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Add the test server's explanations and its fault rules to the report of a failed test."""
+    report = yield
+    server = item.stash.get(_SERVER, None)
+    if server is not None and report.failed and report.when == "call":
+        from refjs.control.fields import ControlError  # noqa: PLC0415 - imported on first use
+        from refjs.types.quoting import escape_unprintable  # noqa: PLC0415
+
+        try:
+            replies = [(server.call(name), name) for name in ("problems", "faults")]
+            lines = [line for reply, name in replies if reply[name] for line in reply["text"]]
+        except ControlError as error:
+            lines = [str(error)]
+        if lines:
+            report.sections.append(("refjs explains", "\n".join(map(escape_unprintable, lines))))
+    return report
 
 
 @pytest.fixture
 def refjs_server() -> Iterator[InProcessServer]:
     """Provide a new, empty JetStream server at ``refjs_server.url``."""
-    try:
+    with _needs_server_extra("refjs_server"):
         from refjs.testing.inprocess import InProcessServer  # noqa: PLC0415 - imported on first use
-    except ModuleNotFoundError as error:
-        missing = error.name or ""
-        if missing.partition(".")[0] == "refjs":
-            raise  # The missing module is part of refjs, so suggesting a pip extra would not help.
-        message = missing_extra("the fixture refjs_server", "server", missing)
-        raise pytest.fail.Exception(message, pytrace=False) from None
     with InProcessServer() as server:
         yield server
 

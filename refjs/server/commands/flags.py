@@ -56,6 +56,7 @@ _SERVER: Final = (
         "with -t: check if this file can be reloaded (exit code 3: it needs a restart)",
     ),
     Flag(("strict",), Kind.SWITCH, "", "treat unsupported settings as errors, not warnings (refjs only)"),
+    Flag(("testing",), Kind.SWITCH, "", "run an in-memory test server for refjs ctl (refjs only)"),
     Flag(
         ("sl", "signal"),
         Kind.TEXT,

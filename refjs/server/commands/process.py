@@ -25,6 +25,8 @@ from refjs.server.commands.command_line import (
 )
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from refjs.server.commands.flags import Values
     from refjs.server.options import ServerOptions
 
@@ -32,14 +34,17 @@ CLEAN: Final = 0
 CANNOT_START: Final = 1
 
 
-def main(arguments: list[str]) -> int:
-    """Run the requested action and return the exit code. A server runs until a signal stops it."""
+def main(arguments: list[str], testing: Callable[[ServerOptions, Values], int]) -> int:
+    """Run the requested action and return the exit code. A server runs until a signal stops it.
+
+    ``testing`` runs the server if the flag ``--testing`` is given.
+    """
     verdict = parse(arguments)
     match verdict:
         case Run():
             if verdict.options.config_warnings:
                 sys.stderr.write(verdict.options.config_warnings + "\n")
-            return _serve(verdict.options, verdict.flags)
+            return (testing if verdict.flags.on("testing") else _serve)(verdict.options, verdict.flags)
         case ShowUsage():
             from refjs.server.commands.flags import usage
 

@@ -13,6 +13,7 @@ import os
 import signal
 import sys
 import traceback
+from collections.abc import Callable, Coroutine
 from functools import partial
 from pathlib import Path
 from typing import Final, final
@@ -64,6 +65,15 @@ def serve(options: ServerOptions, flags: Values, sockets: Sockets) -> int:
 
     After each configuration reload, ``flags`` still override the settings in the configuration file.
     """
+
+    async def main(log: Log) -> int:
+        return await run_server(Server(options, log, sockets), flags)
+
+    return run_process(options, main)
+
+
+def run_process(options: ServerOptions, main: Callable[[Log], Coroutine[None, None, int]]) -> int:
+    """Open the log, tune the process for serving, and run ``main`` on the event loop. Return the exit code."""
     try:
         log = Log(
             options.log_file,
@@ -83,15 +93,17 @@ def serve(options: ServerOptions, flags: Values, sockets: Sockets) -> int:
     gc.set_threshold(*_COLLECTIONS)
     gc.enable()
     sys.setswitchinterval(_SWITCH_SECONDS)
-    return run_loop(_serve(Server(options, log, sockets), flags))
+    return run_loop(main(log))
 
 
-async def _serve(server: Server, flags: Values) -> int:
+async def run_server(server: Server, flags: Values, started: Callable[[], None] = lambda: None) -> int:
+    """Run ``server`` until a signal or an error stops it. ``started`` is called after its ports are open."""
     log = server.log
     server.met = partial(_meet_first_client, server)
     try:
         _write_pid(server.options)
         await server.start()
+        started()
     except StartError as error:
         log.write(Level.FATAL, str(error))
         await server.close()

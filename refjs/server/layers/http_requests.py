@@ -20,16 +20,17 @@ _BEYOND_ASCII: Final = re.compile(rb"[\x80-\xff]")
 class RequestReader:
     """Parses one HTTP request.
 
-    The request body is discarded, and any bytes after the body belong to the next request.
+    The request body is discarded unless ``keeps_body`` is set. Any bytes after the body belong to the next request.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, *, keeps_body: bool = False) -> None:
         self._connection = h11.Connection(h11.SERVER, max_incomplete_event_size=_HEAD_MAX)
         self._in_first_line = True
         self.head: h11.Request | None = None
         """The request line and headers, or None until they have been received."""
         self.body_size = 0
         """The number of body bytes received so far."""
+        self.body: list[bytes] | None = [] if keeps_body else None
         self.is_whole = False
 
     def receive(self, data: bytes) -> None:
@@ -48,6 +49,8 @@ class RequestReader:
                 self.head = event
             elif isinstance(event, h11.Data):
                 self.body_size += len(event.data)
+                if self.body is not None:
+                    self.body.append(event.data)
             elif isinstance(event, h11.EndOfMessage):
                 self.is_whole = True
             else:

@@ -27,6 +27,8 @@ _CRLF: Final = b"\r\n"
 _MORE: Final = b"..."
 _SECRETS: Final = frozenset(("pass", "auth_token", "sig", "proxy_sig", "jwt"))
 _REDACTED: Final = b"[REDACTED]"
+_CONTROL: Final = b"$REFJS."
+"""The prefix of the control requests of a test server, whose headers carry a token."""
 _STRING: Final = rb'"(?:[^"\\]|\\.)*"'
 _FIELD: Final = re.compile(rb"(%b)(?:(\s*:\s*)(%b))?" % (_STRING, _STRING))
 """A regular expression that matches a JSON string, or a whole ``"name": "value"`` pair of strings."""
@@ -51,7 +53,9 @@ class Tracer:
             line = _line(operation)
             if line:
                 self._write(name, f"<<- [{_text(line)}]")
-            if isinstance(operation, Message):
+            if isinstance(operation, Message) and operation.header_size and operation.subject.startswith(_CONTROL):
+                self._payload(name, "<<-", _REDACTED + operation.payload(), len(_REDACTED))
+            elif isinstance(operation, Message):
                 self._payload(name, "<<-", operation.body, operation.header_size)
 
     def outgoing(self, name: str, data: bytes) -> None:

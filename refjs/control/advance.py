@@ -1,0 +1,171 @@
+"""The operations that move and stop the test clock."""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import Counter
+from typing import TYPE_CHECKING, Final, final
+
+from refjs.control.clock import LATEST, check_time
+from refjs.control.core_state import DataTimer
+from refjs.control.fields import ControlError, Json, Moment
+from refjs.control.reactions import Silence
+from refjs.types.time_text import format_duration, format_time
+from refjs.types.units import SECOND, Nanos
+
+if TYPE_CHECKING:
+    from refjs.control.sandbox import Sandbox
+
+_LISTED_MAX: Final = 100
+_MEANINGS: Final = {
+    "redelivery": "an ack wait or a nak delay ends",
+    "inactivity": "the inactive threshold ends",
+    "pause": "the pause ends",
+    "replay": "the next message is replayed",
+    "rate_limit": "the rate limit allows the next message",
+    "pin": "the pinned client times out",
+    "expiry": "messages expire",
+    "schedule": "a schedule fires",
+    "batch": "a batch times out",
+    "fault": "a delay or a fault ends",
+}
+
+
+@final
+class _Advance:
+    """One movement of the clock, from timer to timer. The caller must hold the clock."""
+
+    def __init__(self, sandbox: Sandbox, wait: Nanos, timeout: Nanos) -> None:
+        self._sandbox = sandbox
+        self._wait = wait
+        self._timeout = timeout
+        self._give_up = time.monotonic() + timeout / SECOND
+        self._settled = -1
+        """The number of messages that had passed when the clients were last quiet."""
+        self.start = sandbox.tick(exactly=True)
+        self.fired: dict[DataTimer, tuple[Nanos, int]] = {}
+        """The first firing and the number of firings of each timer. The key's own time is 0."""
+        self._silent: Counter[Silence] = Counter()
+
+    async def step(self, end: Nanos, *, to_end: bool) -> bool:
+        """Let clients react, and move to the next timer. Return False if there is none until ``end``."""
+        sandbox = self._sandbox
+        await self.settle(end)
+        timers = [each for each in sandbox.timers() if sandbox.now < each.at <= end]
+        if not timers and (not to_end or sandbox.now >= end):
+            return False
+        if time.monotonic() >= self._give_up:
+            raise ControlError(self._too_slow(), 408)
+        of_cluster = sandbox.cluster_deadline()
+        moment = min([each.at for each in timers] + [end] + ([] if of_cluster is None else [of_cluster]))
+        due = [(each, self._evidence(each)) for each in timers if each.at == moment]
+        sandbox.jump_to(moment)
+        for timer, before in due:
+            if before is None or before != self._evidence(timer):
+                first, count = self.fired.get(timer._replace(at=0), (moment, 0))
+                self.fired[timer._replace(at=0)] = first, count + 1
+        return True
+
+    async def settle(self, end: Nanos) -> None:
+        """Wait for the clients, unless no message has passed since they were last quiet."""
+        sandbox = self._sandbox
+        await asyncio.sleep(0)  # Other test servers share the event loop.
+        sandbox.check_alive()
+        if self._settled != sandbox.reactions.messages or sandbox.is_busy:
+            await sandbox.reactions.settle(self._wait, end, self._silent, self._give_up)
+            self._settled = sandbox.reactions.messages
+
+    def _evidence(self, timer: DataTimer) -> object:
+        """Return the state that a timer changes if it has an effect, or None if the timer always has an effect."""
+        if timer.kind not in ("expiry", "inactivity"):
+            return None
+        for host in self._sandbox.leading_hosts():
+            if (host.account.name, host.name) == (timer.account, timer.stream):
+                store = host.replica.stream.store
+                return timer.consumer in host.consumers if timer.consumer else (len(store), store.last_seq)
+        return ()
+
+    def _too_slow(self) -> str:
+        moved = format_duration(self._sandbox.now - self.start)
+        busiest = max(self.fired, key=lambda timer: self.fired[timer][1], default=None)
+        cause = "clients kept the server busy" if busiest is None else _describe(busiest, self.fired[busiest][1])
+        limit = format_duration(self._timeout)
+        return f"the clock moved only {moved} in {limit} of real time ({cause}); advance less or raise the timeout"
+
+    def reply(self) -> Json:
+        """Return the reply, which lists the fired timers and the silent clients."""
+        moved = format_duration(self._sandbox.now - self.start)
+        text = [f"Advanced {moved} to {format_time(self._sandbox.now)}."]
+        for timer, (first, count) in self.fired.items():
+            text.append(f"  +{format_duration(first - self.start)}: {_describe(timer, count)}")
+        for each, count in self._silent.items():
+            missed = f"{count} {'delivery' if count == 1 else 'deliveries'} of {each.stream} > {each.consumer}"
+            text.append(f"  Client {each.client} did not react to {missed if each.consumer else 'a ping'}.")
+        return {
+            "advanced": moved,
+            "fired": [_to_json(timer._replace(at=at)) | {"count": n} for timer, (at, n) in self.fired.items()],
+            "silent": [each._asdict() | {"count": count} for each, count in self._silent.items()],
+            "text": text,
+        }
+
+
+def _describe(timer: DataTimer, count: int = 1) -> str:
+    owner = " > ".join(filter(None, (timer.stream, timer.consumer)))
+    return _MEANINGS[timer.kind] + (f" on {owner}" if owner else "") + (f", {count} times" if count > 1 else "")
+
+
+def _to_json(timer: DataTimer) -> Json:
+    return {"kind": timer.kind, "stream": timer.stream, "consumer": timer.consumer, "at": format_time(timer.at)}
+
+
+async def advance(sandbox: Sandbox, *, duration: Nanos | None, to: Moment | None, wait: Nanos, timeout: Nanos) -> Json:  # noqa: ASYNC109 - a request field
+    """Handle the operation ``advance``."""
+    if (duration is None) == (to is None):
+        raise ControlError('advance needs either a duration, such as "30s", or a time in the field "to"')
+    async with sandbox.lock:
+        with sandbox.clock.held():
+            run = _Advance(sandbox, wait, timeout)
+            end = run.start + (duration or 0) if to is None else to.resolve(run.start)
+            if end < run.start:
+                now = format_time(run.start)
+                raise ControlError(f"the clock is at {now} and cannot go back; restore a snapshot or reset the server")
+            check_time(end)
+            sandbox.expect_recovery()
+            while await run.step(end, to_end=True):
+                pass
+            return run.reply()
+
+
+async def advance_to_next(sandbox: Sandbox, *, within: Nanos, wait: Nanos, timeout: Nanos) -> Json:  # noqa: ASYNC109 - a request field
+    """Handle the operation ``next``."""
+    async with sandbox.lock:
+        with sandbox.clock.held():
+            run = _Advance(sandbox, wait, timeout)
+            end = min(run.start + within, LATEST)
+            while not run.fired and await run.step(end, to_end=False):
+                pass
+            await run.settle(sandbox.now)
+            reply = run.reply()
+            if not run.fired:
+                reply["text"].append(f"No event is due within {format_duration(within)}.")
+            return reply
+
+
+def freeze(sandbox: Sandbox) -> Json:
+    """Handle the operation ``freeze``."""
+    sandbox.clock.freeze(frozen=True)
+    return {"text": [f"The clock is frozen at {format_time(sandbox.tick())}."]}
+
+
+def unfreeze(sandbox: Sandbox) -> Json:
+    """Handle the operation ``unfreeze``."""
+    sandbox.clock.freeze(frozen=False)
+    return {"text": [f"The clock runs from {format_time(sandbox.tick(exactly=True))}."]}
+
+
+def timers(sandbox: Sandbox) -> Json:
+    """Handle the operation ``timers``."""
+    found = sorted(sandbox.timers())[:_LISTED_MAX]
+    text = [f"+{format_duration(max(0, each.at - sandbox.now))}: {_describe(each)}" for each in found]
+    return {"timers": [_to_json(each) for each in found], "text": text or ["No timer is set."]}

@@ -1,0 +1,107 @@
+"""The command ``refjs ctl``, which has one subcommand for each control operation."""
+
+from __future__ import annotations
+
+import argparse
+import base64
+import json
+import os
+import re
+import sys
+from typing import Any, Final
+
+from refjs.control.client import read_file, write_file
+from refjs.control.fields import BYTES, FLAG, TEXTS, ControlError, Field, Json
+from refjs.control.operations import OPERATIONS, SERVER, TOKEN_VARIABLE
+from refjs.control.remote import Remote
+from refjs.types.quoting import escape_unprintable
+
+OK: Final = 0
+REFUSED: Final = 1
+UNREACHABLE: Final = 3
+_DEFAULT_URL: Final = "nats://127.0.0.1:4222"
+_UNAVAILABLE: Final = 503
+
+
+def add_parser(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    """Add the ``ctl`` command and its subcommands."""
+    parser = subparsers.add_parser(
+        "ctl",
+        description="Control a server that was started with refjs serve --testing.",
+        epilog=f"If the server needs a token, set {TOKEN_VARIABLE}. Example: refjs ctl advance 1h",
+    )
+    _add_common(parser)
+    commands = parser.add_subparsers(dest="ctl_command", required=True, metavar="OPERATION")
+    for operation in OPERATIONS.values():
+        command = commands.add_parser(operation.name, help=operation.summary, description=operation.summary)
+        # Let argparse accept a negative duration, such as -1h, as a value.
+        command._negative_number_matcher = re.compile(r"-[0-9.]")  # noqa: SLF001 - argparse has no public setting
+        for field in operation.fields:
+            _add_field(command, field)
+        if "data" in operation.reply:
+            command.add_argument("file", help="the file to write")
+        _add_common(command)
+
+
+def _add_common(parser: argparse.ArgumentParser) -> None:
+    """Add the options that may precede or follow the operation."""
+    unset = argparse.SUPPRESS
+    where = f"the server's nats:// or http:// URL (default: $NATS_URL or {_DEFAULT_URL})"
+    parser.add_argument("-s", "--url", default=unset, help=where)
+    parser.add_argument("--server", default=unset, metavar="ID", help=SERVER.help)
+    parser.add_argument("--json", action="store_true", default=unset, help="print the reply as JSON")
+
+
+def _add_field(parser: argparse.ArgumentParser, field: Field) -> None:
+    text = field.help + (f" ({', '.join(field.kind.schema['enum'])})" if "enum" in field.kind.schema else "")
+    if field.default not in (None, False):
+        text += f" (default: {' '.join(field.default) if isinstance(field.default, list) else field.default})"
+    settings: dict[str, Any] = {"help": text.replace("%", "%%")}
+    if field.kind is BYTES:
+        settings = {"help": "the file to read", "metavar": "file"}
+    if field.positional:
+        many = "*" if field.kind is TEXTS else "?"
+        parser.add_argument(field.name, nargs=None if field.required else many, **settings)
+    elif field.kind is FLAG:
+        parser.add_argument(f"--{field.name.replace('_', '-')}", action="store_true", **settings)
+    else:
+        parser.add_argument(f"--{field.name.replace('_', '-')}", required=field.required, **settings)
+
+
+def _value(field: Field, word: Any) -> object:  # noqa: ANN401 - argparse returns a string, a list or a flag
+    """Convert an argument to its JSON value. An invalid number is left for the server to explain."""
+    if field.kind is BYTES:
+        return base64.b64encode(read_file(word)).decode()
+    convert = {"integer": int, "number": float}.get(str(field.kind.schema["type"]))
+    try:
+        return word if convert is None else convert(word)
+    except ValueError:
+        return word
+
+
+def _perform(arguments: argparse.Namespace) -> Json:
+    given, operation = vars(arguments), OPERATIONS[arguments.ctl_command]
+    fields = [each for each in (*operation.fields, SERVER) if given.get(each.name) not in (None, [])]
+    request = {each.name: _value(each, given[each.name]) for each in fields}
+    remote = Remote(given.get("url") or os.environ.get("NATS_URL") or _DEFAULT_URL, os.environ.get(TOKEN_VARIABLE, ""))
+    if any(each.kind is BYTES for each in fields):  # A file can exceed the maximum payload of a NATS message.
+        status = remote.request("status", {})
+        remote = remote if "error" in status else remote.over_http(status)
+    reply = remote.request(operation.name, request)
+    return write_file(arguments.file, reply) if "data" in reply and "data" in operation.reply else reply
+
+
+def run(arguments: argparse.Namespace) -> int:
+    """Send one request and print the reply. Return 1 if the request was refused, and 3 if no server answered."""
+    try:
+        reply = _perform(arguments)
+    except ControlError as error:
+        reply = error.reply()
+    failure = reply.get("error")
+    if getattr(arguments, "json", False):
+        sys.stdout.write(json.dumps(reply, indent=2) + "\n")
+    elif failure is not None:
+        sys.stderr.write(f"refjs ctl: {escape_unprintable(str(failure.get('description')))}\n")
+    else:
+        sys.stdout.write("".join(f"{escape_unprintable(line)}\n" for line in reply["text"]))
+    return OK if failure is None else UNREACHABLE if failure.get("code") == _UNAVAILABLE else REFUSED

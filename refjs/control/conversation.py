@@ -1,0 +1,330 @@
+"""The traffic of one client connection, as it passes between the socket and the core.
+
+A conversation takes control requests out of the traffic, applies the fault rules, and reports deliveries and acks to
+``Reactions``. The core never sees a control request, so no stream stores one and no rule affects one.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from functools import partial
+from typing import Final, Protocol, assert_never, final
+
+from refjs.account.connection_kind import ConnectionKind
+from refjs.broker.broker import Broker
+from refjs.cluster.events import NodeEffect, NodeEvent
+from refjs.control import traffic
+from refjs.control.api import Api
+from refjs.control.fields import ControlError, Json
+from refjs.control.operations import SUBJECT_PREFIX, TOKEN_VARIABLE
+from refjs.control.reactions import Reactions
+from refjs.control.rules import Action, Rule, first_due
+from refjs.control.traffic import Traffic
+from refjs.engine.connection import Connection
+from refjs.engine.events import CloseConnection, ConnectionOpened, Received, Send
+from refjs.explain import Recorder
+from refjs.explain.phrases import code, text
+from refjs.explain.record import Decision, only
+from refjs.server.listen import at
+from refjs.subject.grammar import matches
+from refjs.types.message import Message
+from refjs.types.units import Nanos, Subject
+from refjs.wire import encode, headers
+from refjs.wire.client import PING, ClientParser, MsgReceived, PingReceived
+from refjs.wire.operations import Operation, Pong
+
+_CONTROL: Final = SUBJECT_PREFIX.encode()
+_INJECTED: Final = "Injected Fault"
+_LOST_REPLIES_MAX: Final = 10_000
+_NO_WEBSOCKET: Final = f"any web page can open a WebSocket, so control requests over one need {TOKEN_VARIABLE}"
+
+
+class Shared(Protocol):
+    """The parts of a ``Sandbox`` that the connections of all its members share."""
+
+    api: Api
+    id: str
+    now: Nanos
+    rules: dict[int, Rule]
+    reactions: Reactions
+    recorder: Recorder
+
+    def after(self, delay: Nanos, action: Callable[[], None]) -> None:
+        """Run ``action`` after ``delay`` on the test clock."""
+
+    def drain(self) -> None:
+        """Deliver the messages between members until none is left."""
+
+    def crash(self, stream: str, otherwise: str, duration: Nanos) -> None:
+        """Kill the leader of ``stream``, or else the member ``otherwise``, and restart it after ``duration``."""
+
+
+class Host(Protocol):
+    """The ``Member`` to which a client is connected."""
+
+    name: str
+    broker: Broker
+    pauses: int
+
+    def take(self, event: NodeEvent) -> None:
+        """Handle an event from a socket, now or after the server's pause."""
+
+    def turn(self, event: NodeEvent) -> None:
+        """Pass an event to the core."""
+
+    def emit(self, effect: NodeEffect) -> None:
+        """Queue an effect for the event loop."""
+
+    def flush(self) -> None:
+        """Make the event loop perform the queued effects."""
+
+
+@final
+class Conversation:
+    """One client connection of a ``Member``."""
+
+    def __init__(self, sandbox: Shared, member: Host, opened: ConnectionOpened) -> None:
+        self.member = member
+        self.conn = opened.conn
+        self.is_closed = False
+        self.pings = 0
+        """The number of unanswered pings, including those that the core has sent."""
+        self.is_silent = False
+        """Whether the client has missed a round trip and has not answered since."""
+        self._address = at(opened.host, opened.port)
+        self._is_websocket = opened.kind is ConnectionKind.WEBSOCKET
+        self._sandbox = sandbox
+        self._parser = ClientParser()
+        self._requests = 0
+        """The number of control requests in progress. The socket stays open until they are answered."""
+        self._reason = ""
+        self._lost_replies: dict[Subject, None] = {}
+
+    @property
+    def connection(self) -> Connection | None:
+        """The core's state for this connection, or None if the core does not know the connection."""
+        return None if self.is_closed else self.member.broker.engine.router.connections.get(self.conn)
+
+    @property
+    def name(self) -> str:
+        """The name that the client gave in CONNECT, or else its address."""
+        connection = self.connection
+        return (connection.options.name if connection is not None else "") or self._address
+
+    @property
+    def is_reachable(self) -> bool:
+        """Whether the client has finished its handshake, and its connection and its server work."""
+        connection = self.connection
+        return connection is not None and connection.greeted and not self.member.pauses
+
+    def close(self, reason: str) -> None:
+        """Stop passing traffic, and close the socket after the pending control requests have been answered."""
+        self.ended()
+        self._reason = reason
+        if not self._requests:
+            self.member.emit(CloseConnection(self.conn, reason))
+
+    def ended(self) -> None:
+        """Record that the connection carries no more traffic."""
+        self.is_closed = True
+        self._sandbox.reactions.notify()
+
+    def ping(self) -> None:
+        """Send a PING. The PONG proves that the server has everything that the client wrote before."""
+        self.pings += 1
+        self._write(PING)
+
+    def _write(self, data: bytes) -> None:
+        self.member.emit(Send(self.conn, data))
+
+    def _rule_for(self, seen: Traffic, block: bytes) -> Rule | None:
+        """Return the rule that applies to a message with the headers ``block``, and record the hit for ``explain``."""
+        sandbox, connection, subject = self._sandbox, self.connection, seen.subject.decode(errors="replace")
+        if connection is None or connection.barred:
+            return None
+        facts = {"on": seen.kind, "subject": subject, "stream": seen.stream, "consumer": seen.consumer}
+        identity = first_due(sandbox.rules, facts | {"client": self.name})
+        if identity is None:
+            return None
+        decision = Decision(
+            "fault",
+            f"Fault {identity} ({code(str(sandbox.rules[identity]))}) hit the {seen.kind} message on {code(subject)}.",
+            change=f"End the fault with `heal {identity}`.",
+            at=sandbox.now,
+            account=connection.account.name,
+            stream=seen.stream,
+            consumer=seen.consumer,
+            seqs=only(seen.seq) if seen.seq else (),
+            subject=text(seen.subject),
+            msg_id=text(headers.get(block, b"Nats-Msg-Id") or b""),
+            client=text(self.name),
+        )
+        sandbox.recorder.record.add(decision)
+        return sandbox.rules[identity]
+
+    def _stream_for(self, subject: Subject) -> str:
+        """Return the name of the stream that stores what the client publishes on ``subject``, or an empty string."""
+        connection, jetstream = self.connection, self.member.broker.jetstream
+        streams = jetstream.streams.get(connection.account.name) if connection and jetstream else None
+        for name, config in streams.configs.items() if streams is not None else ():
+            if any(matches(each.encode(), subject) for each in config.subjects):
+                return name
+        return ""
+
+    # -- from the client ------------------------------------------------------------------------------------------
+
+    def receive(self, operations: list[Operation]) -> None:
+        """Pass the client's operations to the core, except for control requests and messages that a rule takes."""
+        reactions, rules = self._sandbox.reactions, self._sandbox.rules
+        passed: list[Operation] = []
+        for index, operation in enumerate(operations):
+            if self.is_closed:
+                return
+            if isinstance(operation, Pong):
+                self.pings, self.is_silent = max(0, self.pings - 1), False
+                reactions.notify()
+            if not isinstance(operation, Message):
+                passed.append(operation)
+                continue
+            is_control = operation.subject.startswith(_CONTROL)
+            if is_control or rules:
+                self._pass(passed)  # The earlier operations may include CONNECT, or the subscription for the reply.
+                passed = []
+            if is_control and self._take_request(operation):
+                continue
+            if rules and self.member.pauses:  # A slow disk has blocked the server.
+                self.member.take(Received(self.conn, operations[index:]))
+                return
+            seen = traffic.from_client(operation.subject)
+            reactions.received(seen, operation)
+            if rules and seen.kind == "publish":
+                seen = seen._replace(stream=self._stream_for(seen.subject))
+            rule = self._rule_for(seen, operation.headers()) if rules else None
+            if rule is None:
+                passed.append(operation)
+            else:
+                self._apply_to_received(rule, operation, seen.stream)
+        self._pass(passed)
+
+    def _pass(self, operations: list[Operation]) -> None:
+        if operations and not self.is_closed:
+            self.member.turn(Received(self.conn, operations))
+
+    def _apply_to_received(self, rule: Rule, message: Message, stream: str) -> None:
+        match rule.action:
+            case Action.DROP:
+                pass
+            case Action.DELAY:
+                self._sandbox.after(rule.duration, partial(self._pass, [message]))
+            case Action.DUPLICATE:
+                self._pass([message, Message(message.subject, message.reply, message.header_size, message.body)])
+            case Action.REFUSE:
+                sid = self._sid_for(message.reply)
+                if sid:
+                    self._write(encode.message(message.reply, sid, b"", *rule.refusal()))
+            case Action.DISCONNECT:
+                self.close(_INJECTED)
+            case Action.LOSE_REPLY:
+                self._pass_without_reply(message)
+            case Action.CRASH_BEFORE_WRITE | Action.CRASH_AFTER_WRITE:
+                if rule.action is Action.CRASH_AFTER_WRITE:
+                    self._pass_without_reply(message)
+                    self._sandbox.drain()  # In a cluster, the write is complete after its replication.
+                self._sandbox.crash(stream, self.member.name, rule.duration)
+            case _:
+                assert_never(rule.action)
+
+    def _pass_without_reply(self, message: Message) -> None:
+        if message.reply:
+            self._lost_replies[message.reply] = None
+            if len(self._lost_replies) > _LOST_REPLIES_MAX:
+                del self._lost_replies[next(iter(self._lost_replies))]
+        self._pass([message])
+
+    def _sid_for(self, reply: Subject) -> bytes:
+        """Return the ID of this client's subscription to ``reply``, or empty bytes if it has none."""
+        connection = self.connection
+        subscriptions = connection.subs.values() if connection is not None and reply else ()
+        return next((each.sid for each in subscriptions if matches(each.subject, reply)), b"")
+
+    # -- control requests -----------------------------------------------------------------------------------------
+
+    def _take_request(self, message: Message) -> bool:
+        """Start a control request. Return False if the client may not publish it, which the core then reports."""
+        connection = self.connection
+        if connection is None or connection.barred or connection.closing:
+            return False
+        if connection.rights is not None and not connection.rights.may_publish(message.subject):
+            return False
+        self._requests += 1
+        self._sandbox.api.spawn(self._serve(message, self._sid_for(message.reply)))
+        return True
+
+    async def _serve(self, message: Message, sid: bytes) -> None:
+        api, reply = self._sandbox.api, Json()
+        try:
+            if self._is_websocket and not api.has_token:
+                raise ControlError(_NO_WEBSOCKET, 403)  # noqa: TRY301 - handled like a wrong token
+            api.authorize(headers.get(message.headers(), b"Authorization") or b"")
+        except ControlError as error:
+            reply = error.reply()
+        name = message.subject.removeprefix(_CONTROL).decode(errors="replace")
+        reply = reply or await api.answer(self._sandbox.id, name, message.payload())
+        if sid:
+            self._write(encode.msg(message.reply, sid, b"", json.dumps(reply).encode()))
+        self._requests -= 1
+        if self._reason:
+            self.close(self._reason)
+        self.member.flush()
+
+    # -- to the client --------------------------------------------------------------------------------------------
+
+    def send(self, data: bytes) -> None:
+        """Write the core's output to the socket, except for the messages that a rule takes."""
+        if self.is_closed:
+            return
+        if not self._sandbox.rules and not self._lost_replies:
+            self._deliver(data)
+            return
+        for frame in _frames(data):
+            parsed = ClientParser().feed(frame)[0]
+            if not isinstance(parsed, MsgReceived):
+                self._deliver(frame)
+            elif parsed.subject in self._lost_replies:
+                del self._lost_replies[parsed.subject]
+            else:
+                seen = traffic.to_client(parsed.subject, parsed.reply)
+                self._apply_to_sent(self._rule_for(seen, parsed.headers), frame)
+
+    def _apply_to_sent(self, rule: Rule | None, frame: bytes) -> None:
+        if rule is None:
+            self._deliver(frame)
+        elif rule.action is Action.DELAY:
+            self._sandbox.after(rule.duration, partial(self._deliver, frame))
+        elif rule.action is Action.DUPLICATE:
+            self._deliver(frame * 2)
+        elif rule.action is Action.DISCONNECT:
+            self.close(_INJECTED)
+
+    def _deliver(self, data: bytes) -> None:
+        if self.is_closed:
+            return
+        for event in self._parser.feed(data):
+            if isinstance(event, MsgReceived):
+                self._sandbox.reactions.sent(self, traffic.to_client(event.subject, event.reply))
+            elif isinstance(event, PingReceived):
+                self.pings += 1
+        self._write(data)
+
+
+def _frames(data: bytes) -> list[bytes]:
+    """Split the core's output, which consists of complete protocol operations."""
+    frames, start = [], 0
+    while start < len(data):
+        end = data.index(encode.CRLF, start) + len(encode.CRLF)
+        if data.startswith((b"MSG ", b"HMSG "), start):
+            end += int(data[start:end].rpartition(b" ")[2]) + len(encode.CRLF)
+        frames.append(data[start:end])
+        start = end
+    return frames

@@ -1,0 +1,139 @@
+"""The in-memory disk of a test server, which can be full, can lose unsynced data, and is cheap to copy."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import final
+
+from refjs.storage.disk import DiskError
+
+
+@final
+class _File:
+    """The content of a file. A file from a snapshot shares its bytes with the snapshot until it is changed."""
+
+    __slots__ = ("data",)
+
+    def __init__(self, data: bytes) -> None:
+        self.data: bytes | bytearray = data
+
+    def writable(self) -> bytearray:
+        """Return the content as a buffer that only this file uses."""
+        if not isinstance(self.data, bytearray):
+            self.data = bytearray(self.data)
+        return self.data
+
+
+@final
+class VolatileDisk:
+    """A ``refjs.storage.disk.Disk`` on which appended data is durable only after an fsync.
+
+    Every other kind of write is durable immediately, together with all earlier writes. A power failure therefore leaves
+    the files as they were at some earlier moment.
+    """
+
+    def __init__(self, files: Mapping[str, bytes] | None = None) -> None:
+        self._directories: dict[str, dict[str, _File]] = {}
+        """The files, grouped by directory so that listing one stream does not scan all streams."""
+        for name, data in (files or {}).items():
+            self._put(name, _File(data))
+        self._unsynced: dict[str, int] = {}
+        """The durable size of each file with unsynced appends, or -1 if the file itself is not durable."""
+        self.is_full = False
+        self.writes = 0
+        self.blocking_syncs = 0
+        """The number of fsyncs for which the server has waited without doing other work."""
+
+    def _get(self, name: str) -> _File | None:
+        return self._directories.get(name.rpartition("/")[0], {}).get(name)
+
+    def _put(self, name: str, file: _File) -> None:
+        self._directories.setdefault(name.rpartition("/")[0], {})[name] = file
+
+    def _allocate(self, name: str) -> None:
+        if self.is_full:
+            raise DiskError(f"write {name}: no space left on device")
+        self.writes += 1
+
+    def append(self, name: str, data: bytes) -> None:
+        """Append ``data`` to the file ``name``, and create the file if it does not exist."""
+        self._allocate(name)
+        file = self._get(name)
+        self._unsynced.setdefault(name, -1 if file is None else len(file.data))
+        if file is None:
+            self._put(name, _File(data))
+        else:
+            file.writable().extend(data)
+
+    def read(self, name: str) -> bytes:
+        """Return the contents of the file ``name``, or empty bytes if the file does not exist."""
+        file = self._get(name)
+        return b"" if file is None else bytes(file.data)
+
+    def read_part(self, name: str, at: int, size: int) -> bytes:
+        """Return up to ``size`` bytes of the file ``name``, starting at offset ``at``."""
+        file = self._get(name)
+        return b"" if file is None else bytes(file.data[at : at + size])
+
+    def overwrite(self, name: str, at: int, data: bytes) -> None:
+        """Overwrite the bytes at offset ``at`` in the file ``name`` with ``data``."""
+        self.sync()
+        file = self._get(name)
+        if file is not None:
+            file.writable()[at : at + len(data)] = data
+
+    def sync(self) -> None:
+        """Make all writes durable."""
+        self._unsynced.clear()
+
+    def sync_now(self) -> None:
+        """Make all writes durable while the server waits."""
+        self.blocking_syncs += 1
+        self.sync()
+
+    def truncate(self, name: str, size: int) -> None:
+        """Truncate the file ``name`` to ``size`` bytes."""
+        self.sync()
+        file = self._get(name)
+        if file is not None:
+            del file.writable()[size:]
+
+    def replace(self, name: str, data: bytes) -> None:
+        """Replace the contents of the file ``name`` with ``data``."""
+        self._allocate(name)
+        self.sync()
+        self._put(name, _File(data))
+
+    def link(self, name: str, other: str) -> None:
+        """Create ``other`` as a hard link to the file ``name``."""
+        self.sync()
+        file = self._get(name)
+        if file is not None:
+            self._put(other, file)
+
+    def remove(self, name: str) -> None:
+        """Remove the file ``name`` if it exists."""
+        directory = name.rpartition("/")[0]
+        if self._directories.get(directory, {}).pop(name, None) is not None:
+            self.sync()
+            if not self._directories[directory]:
+                del self._directories[directory]
+
+    def list(self, prefix: str) -> list[str]:
+        """Return the sorted names of the files that start with ``prefix``."""
+        parent = prefix.rpartition("/")[0]
+        near = [files for name, files in self._directories.items() if name.startswith(parent)]
+        return sorted(name for files in near for name in files if name.startswith(prefix))
+
+    def lose_unsynced(self) -> None:
+        """Discard the data that was appended since the last fsync, as a power failure does."""
+        unsynced, self._unsynced = self._unsynced, {}
+        for name, size in unsynced.items():
+            if size < 0:
+                self.remove(name)
+            else:
+                self.truncate(name, size)
+
+    def image(self) -> dict[str, bytes]:
+        """Return the contents of all files."""
+        return {name: bytes(file.data) for files in self._directories.values() for name, file in files.items()}

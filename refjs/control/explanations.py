@@ -1,0 +1,47 @@
+"""The operations that answer questions from the record of a test server's decisions (``refjs.explain``)."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from refjs import explain as explaining
+from refjs.control.fields import ControlError, Json
+from refjs.explain import Decision, Question, QuestionError
+from refjs.explain.answer import describe
+
+if TYPE_CHECKING:
+    from refjs.control.sandbox import Sandbox
+
+
+def _lines(decisions: list[Decision], otherwise: str) -> list[str]:
+    return [line for each in decisions for line in describe(each).split("\n")] or [otherwise]
+
+
+def explain(sandbox: Sandbox, **fields: Any) -> Json:  # noqa: ANN401 - the fields of ``Question``
+    """Handle the operation ``explain``."""
+    question = Question(**{name: value for name, value in fields.items() if value is not None})
+    try:
+        answer = explaining.explain(sandbox.recorder, question)
+    except QuestionError as error:
+        raise ControlError(str(error)) from None
+    return answer.to_json() | {"text": _lines(answer.reasons, "The record holds nothing about this.")}
+
+
+def warnings(sandbox: Sandbox) -> Json:
+    """Handle the operation ``warnings``."""
+    found = sandbox.recorder.warnings()
+    return {"warnings": [each.to_json() for each in found], "text": _lines(found, "No client has made a mistake.")}
+
+
+def problems(sandbox: Sandbox) -> Json:
+    """Handle the operation ``problems``."""
+    found = explaining.suspicious(sandbox.recorder)
+    return {"problems": [each.to_json() for each in found], "text": _lines(found, "Nothing looks suspicious.")}
+
+
+def overview(sandbox: Sandbox, *, stream: str | None, account: str | None, before: int) -> Json:
+    """Handle the operation ``overview``."""
+    found: Json = explaining.overview(sandbox.recorder, stream or "", account or "", before)
+    text = [f"Stream {each['name']}: {' '.join(each['subjects'])}" for each in found["streams"]]
+    text += [f"Client {each['name']}: {each['subscriptions']} subscriptions" for each in found["connections"]]
+    return found | {"text": text or ["The server has no streams and no clients."]}

@@ -1,0 +1,193 @@
+"""The field types of the control API. Each type has a JSON schema and a parser that explains bad values."""
+
+from __future__ import annotations
+
+import base64
+import json
+import re
+from collections.abc import Callable, Iterable, Mapping
+from dataclasses import dataclass
+from difflib import get_close_matches
+from typing import Any, Final, TypeAlias, final
+
+from refjs.subject.grammar import is_valid_pattern
+from refjs.types.time_text import TimeTextError, parse_duration, parse_time
+from refjs.types.units import Nanos
+
+Json: TypeAlias = dict[str, Any]
+"""A JSON object: a request, a reply or a schema."""
+
+_SHOWN_MAX: Final = 60
+_LISTED_MAX: Final = 20
+_TEXT_MAX: Final = 4096
+_NUMBER_MAX: Final = (1 << 63) - 1
+_DAYS: Final = re.compile(r"([+-]?)([0-9]{1,6})d(.*)", re.DOTALL)
+_DAY: Final = 86_400 * 10**9
+
+
+class ControlError(Exception):
+    """A control request failed. The message is one sentence, and ``code`` is the matching HTTP status."""
+
+    def __init__(self, message: str, code: int = 400) -> None:
+        super().__init__(message)
+        self.code = code
+
+    def reply(self) -> Json:
+        """Return the reply that reports this error."""
+        return {"error": {"code": self.code, "description": str(self)}}
+
+
+def shown(value: object) -> str:
+    """Return a user's value as short JSON text for an error message."""
+    text = json.dumps(value, default=repr)
+    return text if len(text) <= _SHOWN_MAX else f"{text[:_SHOWN_MAX]}..."
+
+
+def unknown(kind: str, name: str, known: Iterable[str]) -> ControlError:
+    """Return the error for an unknown name, which suggests a similar name or lists the valid names."""
+    names = sorted(set(known))
+    similar = get_close_matches(name[:_SHOWN_MAX], names, n=1, cutoff=0.8)
+    if similar:
+        hint = f"did you mean {shown(similar[0])}?"
+    elif names:
+        hint = f"use one of {', '.join(names[:_LISTED_MAX])}{', ...' if len(names) > _LISTED_MAX else ''}"
+    else:
+        hint = "none exists yet"
+    return ControlError(f"there is no {kind} {shown(name)}; {hint}", 404)
+
+
+@final
+@dataclass(frozen=True)
+class Kind:
+    """A field type. ``parse`` converts a JSON value for the handler, and returns None if the value is invalid."""
+
+    expected: str
+    """The description of a valid value, which completes the sentence "The field must be ..."."""
+    schema: Mapping[str, Any]
+    parse: Callable[[Any], Any]
+
+
+@final
+@dataclass(frozen=True)
+class Field:
+    """A field of a request. A field without a value has its ``default``, which is given as a JSON value."""
+
+    name: str
+    kind: Kind
+    help: str
+    default: Any = None
+    required: bool = False
+    positional: bool = False
+    """Whether the command line and the Python method accept the value without its name."""
+
+    def read(self, request: Mapping[str, Any]) -> Any:  # noqa: ANN401 - the type depends on ``kind``
+        """Return the parsed value of this field in ``request``, or None if the field has no value and no default."""
+        value = request.get(self.name)
+        value = self.default if value is None else value
+        if value is None:
+            if self.required:
+                raise ControlError(f"the field {self.name} is missing; it must be {self.kind.expected}")
+            return None
+        parsed = self.kind.parse(value)
+        if parsed is None:
+            raise ControlError(f"{self.name} must be {self.kind.expected}, not {shown(value)}")
+        return parsed
+
+
+@final
+@dataclass(frozen=True)
+class Moment:
+    """A point in time, which is either a date or an offset from the present."""
+
+    value: Nanos
+    is_relative: bool
+
+    def resolve(self, now: Nanos) -> Nanos:
+        """Return the time in nanoseconds since the Unix epoch."""
+        return now + self.value if self.is_relative else self.value
+
+
+def _signed_duration(value: object) -> Nanos | None:
+    """Parse a duration in Go's format, extended by a leading number of days."""
+    if not isinstance(value, str) or len(value) > _SHOWN_MAX:
+        return None
+    days = _DAYS.fullmatch(value)
+    if days is None:
+        return parse_duration(value)
+    rest = None if days[3].startswith(("+", "-")) else parse_duration(days[3] or "0")
+    return None if rest is None else (int(days[2]) * _DAY + rest) * (-1 if days[1] == "-" else 1)
+
+
+def _duration(value: object) -> Nanos | None:
+    parsed = _signed_duration(value)
+    return None if parsed is None or parsed < 0 else parsed
+
+
+def _moment(value: object) -> Moment | None:
+    if not isinstance(value, str) or len(value) > _SHOWN_MAX:
+        return None
+    offset = _signed_duration(value)
+    try:
+        return Moment(parse_time(value), is_relative=False) if offset is None else Moment(offset, is_relative=True)
+    except TimeTextError:
+        return None
+
+
+def _text(value: object) -> str | None:
+    is_valid = isinstance(value, str) and 0 < len(value) <= _TEXT_MAX
+    return value if is_valid and isinstance(value, str) and not re.search("[\ud800-\udfff]", value) else None
+
+
+def _subject(value: object) -> str | None:
+    text = _text(value)
+    return text if text is not None and is_valid_pattern(text.encode()) and not re.search(r"\s", text) else None
+
+
+def _texts(value: object) -> list[str] | None:
+    values: list[Any] = value if isinstance(value, list) else [value]
+    return values if values and all(_text(each) is not None for each in values) else None
+
+
+def _bytes(value: object) -> bytes | None:
+    try:
+        return base64.b64decode(value, validate=True) if isinstance(value, str) else None
+    except ValueError:
+        return None
+
+
+def _chance(value: object) -> float | None:
+    return float(value) if isinstance(value, int | float) and not isinstance(value, bool) and 0 < value <= 1 else None
+
+
+def integer(least: int, most: int = _NUMBER_MAX) -> Kind:
+    """Return the type of whole numbers from ``least`` to ``most``."""
+    expected = f"a whole number of at least {least}" if most == _NUMBER_MAX else f"a number from {least} to {most}"
+    return Kind(
+        expected,
+        {"type": "integer", "minimum": least, "maximum": most},
+        lambda value: value if type(value) is int and least <= value <= most else None,
+    )
+
+
+def choice(*words: str) -> Kind:
+    """Return the type whose values are ``words``."""
+    return Kind(
+        f"one of {', '.join(words)}",
+        {"type": "string", "enum": list(words)},
+        lambda value: value if value in words else None,
+    )
+
+
+_STRING: Final = {"type": "string", "minLength": 1, "maxLength": _TEXT_MAX}
+TEXT: Final = Kind(f"a text of 1 to {_TEXT_MAX} characters", _STRING, _text)
+TEXTS: Final = Kind("a list of names", {"type": ["array", "string"], "items": _STRING, "minItems": 1}, _texts)
+SUBJECT: Final = Kind("a subject, which may contain the wildcards * and >", _STRING, _subject)
+FLAG: Final = Kind("true or false", {"type": "boolean"}, lambda value: value if isinstance(value, bool) else None)
+CHANCE: Final = Kind("a number above 0 and at most 1", {"type": "number", "exclusiveMinimum": 0, "maximum": 1}, _chance)
+BYTES: Final = Kind("base64 text", {"type": "string", "contentEncoding": "base64"}, _bytes)
+DURATION: Final = Kind(
+    'a duration that has a unit and is not negative, such as "30s", "1h30m" or "7d"',
+    {"type": "string", "pattern": r"^\+?(0|([0-9]*\.?[0-9]*(ns|us|µs|μs|ms|s|m|h|d))+)$"},
+    _duration,
+)
+MOMENT: Final = Kind('a time such as "2030-01-01T00:00:00Z", or an offset such as "-1h"', {"type": "string"}, _moment)

@@ -1,0 +1,106 @@
+"""The control API and its static pages on the monitoring port, under ``/refjs/``.
+
+A web page from another origin cannot use the API. A request must be a POST with a JSON content type, which a browser
+sends to another origin only with a CORS permission that the server never gives. The server also checks the ``Origin``
+header. Without a token, ``Host`` must name the loopback interface, which defeats DNS rebinding.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+import json
+from collections.abc import Mapping
+from http import HTTPStatus
+from importlib.resources import files
+from typing import Final, final
+
+from refjs.control.api import Api
+from refjs.control.fields import ControlError, Json
+from refjs.control.operations import API_PATH, PAGE_PATH, TOKEN_VARIABLE
+from refjs.server.listen import split_address
+from refjs.server.monitor import Reply
+
+_PAGES: Final = {
+    "": ("index.html", "text/html; charset=utf-8"),
+    "page.js": ("page.js", "text/javascript; charset=utf-8"),
+    "page.css": ("page.css", "text/css; charset=utf-8"),
+}
+"""The file in the folder ``page`` and the content type for each path under ``/refjs/``."""
+_JSON: Final = "application/json"
+_BODY_MAX: Final = 1 << 29
+"""The size limit of a request, which is large enough for a snapshot of 400 MB in base64."""
+_HEADERS: Final = (
+    "Cache-Control: no-store",
+    "Content-Security-Policy: default-src 'self'; img-src 'self' data:; frame-ancestors 'none'",
+    "Cross-Origin-Resource-Policy: same-origin",
+)
+
+
+def is_loopback(host: str) -> bool:
+    """Return whether ``host`` always refers to this machine."""
+    try:
+        return ipaddress.ip_address(host).is_loopback
+    except ValueError:
+        return host.lower() == "localhost"
+
+
+@final
+class HttpApi:
+    """Serves the paths under ``/refjs/`` for one test server. It implements ``refjs.server.monitor_http.Mount``."""
+
+    prefix = PAGE_PATH
+
+    def __init__(self, api: Api, receiver: str) -> None:
+        self._api = api
+        self._receiver = receiver
+
+    def body_max(self, headers: Mapping[str, str]) -> int:
+        """Return how many bytes of a request's body to read. The body of an unauthorized request is not kept."""
+        try:
+            self._check_site(headers)
+            self._check_caller(headers)
+        except ControlError:
+            return 0
+        return _BODY_MAX
+
+    async def answer(self, method: str, path: str, headers: Mapping[str, str], body: bytes | None) -> Reply:
+        """Return the response to a request. ``body`` is None if it is larger than ``body_max``."""
+        try:
+            self._check_site(headers)
+            if not path.startswith(API_PATH):
+                return _page(path.removeprefix(PAGE_PATH))
+            _require(method == "POST", "a control request must use the method POST", HTTPStatus.METHOD_NOT_ALLOWED)
+            self._check_caller(headers)
+            _require(body is not None, f"a request must be at most {_BODY_MAX} bytes", 413)
+        except ControlError as error:
+            return _json(error.reply())
+        return _json(await self._api.answer(self._receiver, path.removeprefix(API_PATH), body or b""))
+
+    def _check_site(self, headers: Mapping[str, str]) -> None:
+        host = headers.get("host", "")
+        is_local = self._api.has_token or is_loopback(split_address(host, 0)[0])
+        _require(is_local, f"without {TOKEN_VARIABLE}, the URL must name localhost or 127.0.0.1", HTTPStatus.FORBIDDEN)
+        is_own = headers.get("origin") in (None, f"http://{host}", f"https://{host}")
+        _require(is_own, "a web page from another origin cannot use the control API", HTTPStatus.FORBIDDEN)
+
+    def _check_caller(self, headers: Mapping[str, str]) -> None:
+        self._api.authorize(headers.get("authorization", "").encode("latin-1"))
+        is_json = headers.get("content-type", "").partition(";")[0].strip().lower() == _JSON
+        _require(is_json, f'a control request needs the header "Content-Type: {_JSON}"', 415)
+
+
+def _require(condition: bool, message: str, code: int) -> None:  # noqa: FBT001 - a condition, not an option
+    if not condition:
+        raise ControlError(message, int(code))
+
+
+def _page(name: str) -> Reply:
+    file_name, kind = _PAGES.get(name, ("", ""))
+    file = files("refjs.control") / "page" / file_name
+    _require(file.is_file(), f"there is no such page; send control requests to {API_PATH}OPERATION", 404)
+    return Reply(HTTPStatus.OK, kind, file.read_bytes(), shared=False, headers=_HEADERS)
+
+
+def _json(reply: Json) -> Reply:
+    status = reply["error"]["code"] if "error" in reply else HTTPStatus.OK
+    return Reply(status, _JSON, json.dumps(reply).encode() + b"\n", shared=False, headers=_HEADERS)

@@ -1,0 +1,181 @@
+"""The test servers and snapshots of one process, and the dispatch of control requests to their handlers."""
+
+from __future__ import annotations
+
+import asyncio
+import hmac
+import inspect
+import json
+import os
+import secrets
+import traceback
+from collections.abc import Callable, Coroutine
+from dataclasses import replace
+from functools import cache
+from importlib import import_module
+from itertools import count
+from typing import Any, Final, final
+
+from refjs.account.claims.claim_fields import ClaimsError
+from refjs.control.clock import TestClock, new_clock
+from refjs.control.fields import ControlError, Json, unknown
+from refjs.control.operations import OPERATIONS, SERVER, TOKEN_VARIABLE
+from refjs.control.sandbox import Sandbox
+from refjs.control.snapshot_file import Snapshot
+from refjs.server.listen import Sockets, StartError, reachable, split_address
+from refjs.server.log.logs import Log
+from refjs.server.options import MonitorConfig, ServerOptions
+from refjs.server.ports import RANDOM_PORT
+from refjs.server.server import Server
+from refjs.types.log_line import Level
+from refjs.types.time_text import format_time
+
+ROOT: Final = "main"
+_SANDBOXES_MAX: Final = 256
+_SEED_BITS: Final = 53
+"""JavaScript represents integers of this size exactly."""
+
+
+@cache
+def handler_of(reference: str) -> tuple[Callable[..., Any], bool]:
+    """Return the handler that the table of operations names, and whether it takes the hub as its first argument."""
+    module, _, name = reference.partition(":")
+    handler = getattr(import_module(module), name)
+    return handler, next(iter(inspect.signature(handler).parameters)) == "hub"
+
+
+@final
+class Hub:
+    """Hands out test servers. ``root`` is the test server that listens on the ports in ``options``."""
+
+    def __init__(self, options: ServerOptions, log: Log, token: str = "", sockets: Sockets | None = None) -> None:
+        self.options = options
+        self.log = log
+        self.host = split_address(options.client_advertise or reachable(options.host, 0)[0], 0)[0]
+        """The host in the URLs that clients are given."""
+        self.has_token = bool(token)
+        self._token = token.encode(errors="replace")
+        self.snapshots: dict[str, Snapshot] = {}
+        self.root = Sandbox(self, ROOT, [options.name or "n1"], new_clock(), secrets.randbits(_SEED_BITS))
+        self.sandboxes = {ROOT: self.root}
+        [member] = self.root.members
+        self.server = member.server = Server(options, log, sockets, member)
+        self._silent_log = Log(os.devnull)
+        """The log of the other test servers, whose startup lines would drown everything else."""
+        self._numbers = count(1)
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    def started(self) -> None:
+        """Start the core of the root test server, after ``server`` has opened its ports."""
+        try:
+            self.root.boot(new_clock())
+        except ClaimsError as error:
+            raise StartError(str(error)) from error
+
+    async def close(self) -> None:
+        """Stop all test servers."""
+        for task in self._tasks:
+            task.cancel()
+        for sandbox in list(self.sandboxes.values()):
+            await sandbox.close()
+        self._silent_log.close()
+
+    def spawn(self, work: Coroutine[Any, Any, None]) -> None:
+        """Run ``work`` in the background."""
+        task = asyncio.get_running_loop().create_task(work)
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    # -- test servers ---------------------------------------------------------------------------------------------
+
+    async def open(self, size: int, clock: TestClock, *, seed: int | None, sync_always: bool) -> Sandbox:
+        """Open the ports of a new test server. The caller must then start its cores with ``Sandbox.boot``."""
+        if len(self.sandboxes) > _SANDBOXES_MAX:
+            raise ControlError(f"there are already {_SANDBOXES_MAX} test servers; delete each one after its test", 429)
+        names = [f"n{index + 1}" for index in range(size)]
+        seed = secrets.randbits(_SEED_BITS) if seed is None else seed
+        sandbox = Sandbox(self, f"s{next(self._numbers)}", names, clock, seed)
+        sandbox.shared_log = self.log
+        base = self.server.options
+        options = replace(
+            base,
+            port=RANDOM_PORT,
+            monitor=MonitorConfig(host=base.monitor.host, port=RANDOM_PORT),
+            client_advertise="",
+            websocket=None,
+            leafnodes=None,
+            trace=False,
+            js=replace(base.js, sync_always=sync_always or base.js.sync_always),
+        )
+        loop = asyncio.get_running_loop()
+        handler = loop.get_exception_handler()
+        try:
+            for member in sandbox.members:
+                member.server = Server(replace(options, name=member.name), self._silent_log, None, member)
+                await member.server.start()
+                member.server.failure.add_done_callback(lambda failure: self._report(sandbox.id, failure.exception()))
+        except (StartError, OSError) as error:
+            await sandbox.close()
+            raise ControlError(f"a test server cannot start, so delete unused ones: {error}", 503) from error
+        finally:
+            loop.set_exception_handler(handler)  # The root server stays responsible for the event loop.
+        self.sandboxes[sandbox.id] = sandbox
+        return sandbox
+
+    async def discard(self, sandbox: Sandbox) -> None:
+        """Stop a test server and close its ports."""
+        self.sandboxes.pop(sandbox.id, None)
+        await sandbox.close()
+
+    def _report(self, identity: str, error: BaseException | None) -> None:
+        for line in "".join(traceback.format_exception(error)).splitlines():
+            self.log.write(Level.ERROR, f"{identity}: {line}")
+
+    # -- requests -------------------------------------------------------------------------------------------------
+
+    def authorize(self, header: bytes) -> None:
+        """Raise ``ControlError`` if a token is required and the ``Authorization`` header does not have it."""
+        if self.has_token and not hmac.compare_digest(header, b"Bearer " + self._token):
+            how = f'send the header "Authorization: Bearer TOKEN", or set {TOKEN_VARIABLE} for refjs ctl'
+            raise ControlError(f"the token is missing or wrong; {how}", 401)
+
+    async def answer(self, receiver: str, name: str, body: bytes) -> Json:
+        """Perform an authorized request that the test server ``receiver`` got, and return the reply or the error."""
+        try:
+            request = json.loads(body.strip() or b"{}")
+        except (ValueError, RecursionError):
+            request = None
+        if not isinstance(request, dict):
+            return ControlError('the request must be a JSON object, such as {"duration": "30s"}').reply()
+        try:
+            return await self._perform(receiver, name, request)
+        except ControlError as error:
+            return error.reply()
+        except Exception as error:  # noqa: BLE001 - a bug in one request must not stop the other test servers
+            self._report(receiver, error)
+            return ControlError(f"internal error {error!r}; the server's log has the details", 500).reply()
+
+    async def _perform(self, receiver: str, name: str, request: Json) -> Json:
+        """Perform an operation and return its reply. Raise ``ControlError`` if the request is invalid."""
+        operation = OPERATIONS.get(name)
+        if operation is None:
+            raise unknown("operation", name, OPERATIONS)
+        names = [each.name for each in (*operation.fields, SERVER)]
+        for key in request:
+            if key not in names:
+                raise ControlError(str(unknown(f"{name} field", key, names)))
+        arguments = {each.name: each.read(request) for each in operation.fields}
+        identity = SERVER.read(request) or receiver
+        if identity not in self.sandboxes:
+            raise unknown("test server", identity, self.sandboxes)
+        sandbox = self.sandboxes[identity]
+        if name != "delete":
+            sandbox.check_alive()
+        sandbox.tick()
+        handler, takes_hub = handler_of(operation.handler)
+        try:
+            reply = handler(self, sandbox, **arguments) if takes_hub else handler(sandbox, **arguments)
+            reply = await reply if inspect.isawaitable(reply) else reply
+        finally:
+            sandbox.wake()
+        return {"server": sandbox.id, "now": format_time(sandbox.now), **reply}

@@ -1,0 +1,369 @@
+"""The table of control operations, from which every interface of the control API is derived.
+
+An operation named ``advance`` is served on the subject ``$REFJS.advance`` and at ``POST /refjs/api/advance``. It is
+also the subcommand ``refjs ctl advance`` and the method ``Control.advance``.
+
+To add an operation, write its handler and add a row to the table. The handler receives the ``Sandbox`` and one keyword
+argument for each field. If its first parameter is called ``hub``, it receives the ``Hub`` there. It may be a coroutine
+function. It returns the fields of the reply, including ``text``, a list of lines for people to read. It raises
+``ControlError`` for bad input, before it has changed anything.
+
+The table names each handler instead of importing it, so that a client does not load the server.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any, Final, final
+
+from refjs.control.fields import (
+    BYTES,
+    CHANCE,
+    DURATION,
+    FLAG,
+    MOMENT,
+    SUBJECT,
+    TEXT,
+    TEXTS,
+    Field,
+    Json,
+    choice,
+    integer,
+)
+
+SUBJECT_PREFIX: Final = "$REFJS."
+PAGE_PATH: Final = "/refjs/"
+API_PATH: Final = "/refjs/api/"
+TOKEN_VARIABLE: Final = "REFJS_TESTING_TOKEN"  # noqa: S105 - the name of an environment variable
+SERVER: Final = Field("server", TEXT, "the ID of the test server (default: the server that receives the request)")
+"""The field that every request may have."""
+
+
+@final
+@dataclass(frozen=True)
+class Operation:
+    """One operation. ``handler`` has the form ``module:function``, and ``reply`` has a schema for each reply field."""
+
+    name: str
+    summary: str
+    handler: str
+    fields: tuple[Field, ...] = ()
+    reply: Mapping[str, Json] = field(default_factory=dict)
+
+
+def value(kind: str | list[str], description: str) -> Json:
+    """Return the schema of a reply field with the JSON type ``kind``."""
+    return {"type": kind, "description": description}
+
+
+def records(description: str, **fields: Json) -> Json:
+    """Return the schema of a reply field that is a list of objects with the given fields."""
+    item: dict[str, Any] = {"type": "object", "properties": fields, "required": list(fields)}
+    return {"type": "array", "description": description, "items": item}
+
+
+_TIMER: Final = {
+    "kind": value("string", "redelivery, inactivity, pause, replay, rate_limit, pin, expiry, schedule, batch or fault"),
+    "stream": value("string", "the stream, if any"),
+    "consumer": value("string", "the consumer, if any"),
+    "at": value("string", "the time of the timer, or of its first firing"),
+}
+_ADVANCED: Final = {
+    "advanced": value("string", "how far the clock moved"),
+    "fired": records("the timers that fired", **_TIMER, count=value("integer", "how often the timer fired")),
+    "silent": records(
+        "the clients that did not react in time",
+        client=value("string", "the client's name, or its address"),
+        missed=value("string", "ping or delivery"),
+        stream=value("string", "the stream of the delivery"),
+        consumer=value("string", "the consumer of the delivery"),
+        count=value("integer", "how many pings or deliveries got no reaction"),
+    ),
+}
+_PACE: Final = (
+    Field("wait", DURATION, "how long to wait, in real time, for a client to react to a delivery", "100ms"),
+    Field("timeout", DURATION, "the real time after which to stop the clock and fail", "30s"),
+)
+_TIME: Final = (
+    Operation(
+        "advance",
+        "move the clock forward in steps, and let clients react after each step",
+        "refjs.control.advance:advance",
+        (
+            Field("duration", DURATION, "how far to move the clock", positional=True),
+            Field("to", MOMENT, "the time to move the clock to, instead of a duration"),
+            *_PACE,
+        ),
+        _ADVANCED,
+    ),
+    Operation(
+        "next",
+        "move the clock forward to the next event",
+        "refjs.control.advance:advance_to_next",
+        (Field("within", DURATION, "ignore events that are further away than this", "365d"), *_PACE),
+        _ADVANCED,
+    ),
+    Operation("freeze", "stop the clock, so that only advance and next move it", "refjs.control.advance:freeze"),
+    Operation("unfreeze", "let the clock run again", "refjs.control.advance:unfreeze"),
+    Operation(
+        "timers",
+        "list the timers that advance would fire next",
+        "refjs.control.advance:timers",
+        reply={"timers": records("the first 100 timers, earliest first", **_TIMER)},
+    ),
+)
+
+_STATUS: Final = {
+    "url": value("string", "the URL for NATS clients; in a cluster, that of the first server"),
+    "urls": {"type": "array", "items": {"type": "string"}, "description": "the client URL of each server"},
+    "http_url": value("string", "the URL of the monitoring port, which also serves the control API"),
+    "frozen": value("boolean", "whether the clock is frozen"),
+    "seed": value("integer", "the seed of the servers' random choices"),
+    "members": records(
+        "the servers",
+        name=value("string", "the server's name"),
+        url=value("string", "the server's client URL"),
+        state=value("string", "up, paused or down"),
+        leader=value("boolean", "whether the server is the metadata leader"),
+    ),
+}
+_CLOCK: Final = (
+    Field("frozen", FLAG, "start with a frozen clock", default=False),
+    Field("start", MOMENT, "the time at which the clock starts (default: now)"),
+)
+_NAME: Final = Field("name", TEXT, "the name of the snapshot", required=True, positional=True)
+_SAVED: Final = {"name": value("string", "the name of the snapshot"), "bytes": value("integer", "its size")}
+_SERVERS: Final = (
+    Operation("status", "show a test server's URLs, clock and members", "refjs.control.servers:status", (), _STATUS),
+    Operation(
+        "create",
+        "start a new test server or cluster with its own ports, clock and rules",
+        "refjs.control.servers:create",
+        (
+            Field("size", integer(1, 7), "the number of servers (default: 1)"),
+            *_CLOCK,
+            Field("snapshot", TEXT, "start with the data and the clock of this snapshot"),
+            Field("seed", integer(0, (1 << 53) - 1), "the seed of the servers' random choices (default: random)"),
+            Field("sync_always", FLAG, "fsync every write before acknowledging it", default=False),
+        ),
+        _STATUS,
+    ),
+    Operation("delete", "stop a test server that create has started", "refjs.control.servers:delete"),
+    Operation(
+        "servers",
+        "list the test servers and the snapshots",
+        "refjs.control.servers:servers",
+        reply={
+            "servers": records("the test servers", server=value("string", "the ID"), url=_STATUS["url"]),
+            "snapshots": records("the snapshots", **_SAVED),
+        },
+    ),
+    Operation("reset", "delete all data and faults, and disconnect all clients", "refjs.control.servers:reset", _CLOCK),
+    Operation("snapshot", "save the data and the clock under a name", "refjs.control.snapshots:take", (_NAME,), _SAVED),
+    Operation(
+        "restore",
+        "return to a snapshot, end all faults, and disconnect all clients",
+        "refjs.control.snapshots:restore",
+        (_NAME,),
+    ),
+    Operation("forget", "delete a snapshot", "refjs.control.snapshots:forget", (_NAME,)),
+    Operation(
+        "save",
+        "write a snapshot to a file",
+        "refjs.control.snapshots:save",
+        (_NAME,),
+        {**_SAVED, "data": {**BYTES.schema, "description": "the content of the file"}},
+    ),
+    Operation(
+        "load",
+        "read a snapshot from a file",
+        "refjs.control.snapshots:load",
+        (_NAME, Field("data", BYTES, "the content of the file", required=True, positional=True)),
+        _SAVED,
+    ),
+)
+
+ACTIONS: Final = (
+    "drop",
+    "delay",
+    "duplicate",
+    "refuse",
+    "disconnect",
+    "lose_reply",
+    "crash_before_write",
+    "crash_after_write",
+)
+TRAFFIC: Final = ("publish", "ack", "pull", "api", "delivery")
+_FAULT_ID: Final = {"id": value("integer", "the fault's ID, for heal")}
+_LASTING: Final = Field("duration", DURATION, "how long the fault lasts on the test clock (default: until heal)")
+_WHOSE: Final = Field("stream", TEXT, "the stream whose leader or follower is meant (default: the metadata group)")
+_TARGET: Final = Field("target", TEXT, "a server's name, leader or follower", "leader", positional=True)
+_TARGETS: Final = Field("targets", TEXTS, "server names, leader, follower or all", ["leader"], positional=True)
+_FAULTS: Final = (
+    Operation(
+        "fault",
+        "add a rule that applies a fault to matching messages",
+        "refjs.control.outages:add_rule",
+        (
+            Field("action", choice(*ACTIONS), "what happens to a matching message", required=True, positional=True),
+            Field("on", choice(*TRAFFIC), "the kind of message to match", "publish"),
+            Field("subject", SUBJECT, "match this subject"),
+            Field("stream", TEXT, "match the messages of this stream"),
+            Field("consumer", TEXT, "match the messages of this consumer"),
+            Field("client", TEXT, "match the connections with this name"),
+            Field("nth", integer(1), "apply only to the n-th match"),
+            Field("every", integer(1), "apply only to every n-th match"),
+            Field("chance", CHANCE, "apply to each match with this probability"),
+            Field("seed", integer(0), "the seed for chance", 0),
+            Field("limit", integer(1), "stop after this many hits"),
+            Field("duration", DURATION, "the delay, or how long a crashed server stays down (default: 0)"),
+            Field("error", integer(1), "the JetStream error code for refuse (default: no responders)"),
+        ),
+        _FAULT_ID,
+    ),
+    Operation(
+        "faults",
+        "list the faults, with the hits of each rule or its nearest miss",
+        "refjs.control.outages:faults",
+        reply={
+            "faults": records(
+                "the rules and the server faults that are in force",
+                **_FAULT_ID,
+                fault=value("string", "the fault and its conditions"),
+                matches=value("integer", "how many messages met the rule's conditions"),
+                hits=value("integer", "how often the fault was applied"),
+                nearest_miss=value("string", "why the most similar message did not match, if none matched"),
+            )
+        },
+    ),
+    Operation(
+        "heal",
+        "end one fault or all faults",
+        "refjs.control.outages:heal",
+        (Field("id", integer(1), "the fault to end (default: all)", positional=True),),
+    ),
+    Operation(
+        "kill",
+        "kill a server, which keeps its written data and restarts when the fault ends",
+        "refjs.control.outages:kill",
+        (_TARGET, _WHOSE, _LASTING),
+        _FAULT_ID,
+    ),
+    Operation(
+        "power_failure",
+        "cut the power, so that servers lose their unsynced data and restart when the fault ends",
+        "refjs.control.outages:power_failure",
+        (_TARGETS, _WHOSE, _LASTING),
+        _FAULT_ID,
+    ),
+    Operation(
+        "pause",
+        "suspend a server, as SIGSTOP does",
+        "refjs.control.outages:pause",
+        (_TARGET, _WHOSE, _LASTING),
+        _FAULT_ID,
+    ),
+    Operation(
+        "partition",
+        "cut servers off from the rest of their cluster, but not from their clients",
+        "refjs.control.outages:partition",
+        (Field("isolated", TEXTS, "server names, leader or follower", ["leader"], positional=True), _WHOSE, _LASTING),
+        _FAULT_ID,
+    ),
+    Operation(
+        "disk_full",
+        "make a server's writes fail; the server restarts when the fault ends",
+        "refjs.control.outages:disk_full",
+        (_TARGET, _WHOSE, _LASTING),
+        _FAULT_ID,
+    ),
+    Operation(
+        "slow_disk",
+        "make a server's fsyncs or writes take longer",
+        "refjs.control.outages:slow_disk",
+        (
+            _TARGET,
+            _WHOSE,
+            _LASTING,
+            Field("sync", DURATION, "how long each fsync takes", "500ms"),
+            Field("write", DURATION, "how long each write blocks the server", "0"),
+        ),
+        _FAULT_ID,
+    ),
+    Operation(
+        "hand_over",
+        "move the leadership of a stream or of the metadata group to another server",
+        "refjs.control.outages:hand_over",
+        (
+            Field("stream", TEXT, "the stream (default: the metadata group)", positional=True),
+            Field("to", TEXT, "the new leader (default: any other replica)"),
+        ),
+        {"leader": value("string", "the new leader")},
+    ),
+)
+
+_DECISIONS: Final = {
+    "type": "array",
+    "items": {"type": "object", "required": ["cause", "decision", "time"]},
+    "description": "decisions of the server, as docs/explain.md describes them",
+}
+_ACCOUNT: Final = Field("account", TEXT, "the account, if several have a stream with this name")
+_EXPLANATIONS: Final = (
+    Operation(
+        "explain",
+        "explain what happened to a message, a consumer, a stream, a subject or a connection",
+        "refjs.control.explanations:explain",
+        (
+            Field("stream", TEXT, "the stream"),
+            Field("seq", integer(1), "the sequence of a message in the stream"),
+            Field("msg_id", TEXT, "the Nats-Msg-Id of a message"),
+            Field("consumer", TEXT, "the consumer, which may have been deleted"),
+            Field("subject", TEXT, "the subject of a publish or a request"),
+            Field("connection", TEXT, "the name or the ID of a connection"),
+            _ACCOUNT,
+        ),
+        {
+            "reasons": _DECISIONS,
+            "history": _DECISIONS,
+            "complete": value("boolean", "whether the record still holds every decision"),
+        },
+    ),
+    Operation(
+        "warnings",
+        "list the mistakes that clients have made",
+        "refjs.control.explanations:warnings",
+        reply={"warnings": _DECISIONS},
+    ),
+    Operation(
+        "problems",
+        "list the decisions that are most likely to explain a failed test",
+        "refjs.control.explanations:problems",
+        reply={"problems": _DECISIONS},
+    ),
+    Operation(
+        "overview",
+        "list the streams, consumers and connections",
+        "refjs.control.explanations:overview",
+        (
+            Field("stream", TEXT, "also list the latest messages of this stream"),
+            _ACCOUNT,
+            Field("before", integer(0), "list the messages below this sequence instead of the latest", 0),
+        ),
+        {
+            "streams": value("array", "the first 200 streams, with their consumers"),
+            "stream_count": value("integer", "the number of streams"),
+            "messages": value("array", "the messages of the chosen stream"),
+            "connections": value("array", "the first 200 connections"),
+        },
+    ),
+)
+
+_SCHEMAS: Final = Operation(
+    "schemas",
+    "show the JSON schemas of all requests and replies",
+    "refjs.control.schemas:show",
+    reply={"schemas": value("object", "the schemas of each operation's request and reply, by the operation's name")},
+)
+
+OPERATIONS: Final = {each.name: each for each in (*_TIME, *_SERVERS, *_FAULTS, *_EXPLANATIONS, _SCHEMAS)}

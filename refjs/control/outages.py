@@ -1,0 +1,221 @@
+"""The operations that start, list and end faults.
+
+The faults that affect whole servers have the same names as in the simulator's plans (docs/plans.md).
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from refjs.cluster.logs import META
+from refjs.control.fields import ControlError, Json, unknown
+from refjs.control.member import Member
+from refjs.control.rules import Action, Rule, api_error, check
+from refjs.control.sandbox import Outage, Sandbox, leader_of
+from refjs.engine.events import DeadlineReached
+from refjs.types.config import Placement
+from refjs.types.rng import Rng
+from refjs.types.time_text import format_duration
+from refjs.types.units import Nanos
+
+_RULES_MAX: Final = 1000
+
+
+def _begin(sandbox: Sandbox, outage: Outage, duration: Nanos | None) -> Json:
+    identity = sandbox.begin_outage(outage, duration)
+    lasting = "until heal" if duration is None else f"for {format_duration(duration)}"
+    return {"id": identity, "text": [f"Fault {identity}: {outage} {lasting}"]}
+
+
+# -- selecting servers ------------------------------------------------------------------------------------------------
+
+
+def _group(sandbox: Sandbox, stream: str | None) -> tuple[str, list[Member]]:
+    """Return the name and the servers of a stream's Raft group, or of the metadata group."""
+    if stream is None:
+        return META, sandbox.members
+    groups = sandbox.stream_groups()
+    if stream not in groups:
+        raise unknown("stream", stream, groups)
+    return groups[stream]
+
+
+def _select(sandbox: Sandbox, names: list[str], stream: str | None) -> list[Member]:
+    """Return the servers that ``names`` refers to. Each ``follower`` selects a different server."""
+    group, members = _group(sandbox, stream)
+    by_name, leader = {each.name: each for each in sandbox.members}, leader_of(members, group)
+    chosen: list[Member] = []
+    for name in names:
+        if name in by_name or name == "all":
+            chosen += members if name == "all" else [by_name[name]]
+            continue
+        if name not in ("leader", "follower"):
+            raise unknown("target", name, [*by_name, "leader", "follower", "all"])
+        fit = [each for each in members if (each is leader) == (name == "leader")]
+        fit = [each for each in fit if name == "leader" or (each.is_up and each not in chosen)]
+        if not fit:
+            whose = "the metadata group" if stream is None else f"the stream {stream}"
+            raise ControlError(f"{whose} has no {name} now; name one of {', '.join(by_name)} instead", 409)
+        chosen.append(fit[0])
+    return list(dict.fromkeys(chosen))
+
+
+def _need_cluster(sandbox: Sandbox, fault: str) -> None:
+    if len(sandbox.members) == 1:
+        raise ControlError(f"{fault} needs a cluster; create one with the size 3", 409)
+
+
+# -- the faults -------------------------------------------------------------------------------------------------------
+
+
+def kill(sandbox: Sandbox, *, target: str, stream: str | None, duration: Nanos | None) -> Json:
+    """Handle the operation ``kill``."""
+    members = _select(sandbox, [target], stream)
+    for member in members:
+        member.kill()
+    return _begin(sandbox, Outage("kill", members, sandbox.restart), duration)
+
+
+def power_failure(sandbox: Sandbox, *, targets: list[str], stream: str | None, duration: Nanos | None) -> Json:
+    """Handle the operation ``power_failure``."""
+    members = _select(sandbox, targets, stream)
+    for member in members:
+        member.kill()
+        member.disk.lose_unsynced()
+    return _begin(sandbox, Outage("power_failure", members, sandbox.restart), duration)
+
+
+def pause(sandbox: Sandbox, *, target: str, stream: str | None, duration: Nanos | None) -> Json:
+    """Handle the operation ``pause``."""
+    members = _select(sandbox, [target], stream)
+    for member in members:
+        member.pauses += 1
+    return _begin(sandbox, Outage("pause", members, lambda member: member.resume()), duration)
+
+
+def partition(sandbox: Sandbox, *, isolated: list[str], stream: str | None, duration: Nanos | None) -> Json:
+    """Handle the operation ``partition``."""
+    _need_cluster(sandbox, "a partition")
+    members = _select(sandbox, isolated, stream)
+    if len(members) == len(sandbox.members):
+        raise ControlError("a partition needs a server on each side; isolate fewer servers")
+    return _begin(sandbox, Outage("partition", members, sandbox.reconnect), duration)
+
+
+def disk_full(sandbox: Sandbox, *, target: str, stream: str | None, duration: Nanos | None) -> Json:
+    """Handle the operation ``disk_full``."""
+
+    def free(member: Member) -> None:
+        if not sandbox.suffers(member, "disk_full"):
+            member.disk.is_full = False
+            member.kill()  # A failed write disables JetStream until a restart.
+            sandbox.restart(member)
+
+    members = _select(sandbox, [target], stream)
+    for member in members:
+        member.disk.is_full = True
+    return _begin(sandbox, Outage("disk_full", members, free), duration)
+
+
+def slow_disk(
+    sandbox: Sandbox, *, target: str, stream: str | None, duration: Nanos | None, sync: Nanos, write: Nanos
+) -> Json:
+    """Handle the operation ``slow_disk``."""
+
+    def speed_up(member: Member) -> None:
+        member.sync_time -= sync
+        member.write_time -= write
+
+    members = _select(sandbox, [target], stream)
+    for member in members:
+        member.sync_time += sync
+        member.write_time += write
+    return _begin(sandbox, Outage("slow_disk", members, speed_up), duration)
+
+
+def hand_over(sandbox: Sandbox, *, stream: str | None, to: str | None) -> Json:
+    """Handle the operation ``hand_over``."""
+    _need_cluster(sandbox, "hand_over")
+    group, members = _group(sandbox, stream)
+    [leader] = _select(sandbox, ["leader"], stream)
+    if to is not None and to not in [each.name for each in members]:
+        raise unknown("replica", to, [each.name for each in members])
+    if to != leader.name:
+        if len(members) == 1 or not leader.is_running:
+            why = "is the only replica" if len(members) == 1 else "is paused"
+            raise ControlError(f"the leader {leader.name} cannot hand over, because it {why}", 409)
+        refused = leader.broker.engine.cluster_view.hand_over(group, Placement(preferred=to or ""))
+        if refused is not None:
+            raise ControlError(f"the leader {leader.name} cannot hand over: {refused.text}", 409)
+        leader.turn(DeadlineReached())
+        sandbox.drain()
+    successor = leader_of(members, group)
+    if successor is None or (successor is leader and to != leader.name):
+        return {"leader": "", "text": [f"{leader.name} has begun to hand over, but a fault delays its successor."]}
+    return {"leader": successor.name, "text": [f"The leader is now {successor.name}."]}
+
+
+# -- adding rules, and listing and ending faults -----------------------------------------------------------------------
+
+
+def add_rule(  # noqa: PLR0913 - one argument per request field
+    sandbox: Sandbox,
+    *,
+    action: str,
+    nth: int | None,
+    every: int | None,
+    chance: float | None,
+    seed: int,
+    limit: int | None,
+    duration: Nanos | None,
+    error: int | None,
+    **conditions: str | None,
+) -> Json:
+    """Handle the operation ``fault``."""
+    rule = Rule(
+        action=Action(action),
+        conditions={name: wanted for name, wanted in conditions.items() if wanted is not None},
+        nth=nth,
+        every=every,
+        chance=chance,
+        limit=limit,
+        duration=duration or 0,
+        error=None if error is None else api_error(error),
+        rng=Rng(seed),
+    )
+    check(rule, has_duration=duration is not None)
+    if len(sandbox.rules) >= _RULES_MAX:
+        raise ControlError(f"a test server has at most {_RULES_MAX} rules; remove some with heal", 429)
+    identity = next(sandbox.fault_ids)
+    sandbox.rules[identity] = rule
+    return {"id": identity, "text": [f"Fault {identity}: {rule}"]}
+
+
+def faults(sandbox: Sandbox) -> Json:
+    """Handle the operation ``faults``."""
+    rows: list[Json] = [
+        {"id": key, "fault": str(rule), "matches": rule.matches, "hits": rule.hits, "nearest_miss": rule.nearest_miss}
+        for key, rule in sandbox.rules.items()
+    ]
+    text = [
+        f"Fault {row['id']}: {row['fault']}; "
+        + (f"hits: {row['hits']} of {row['matches']} matches" if row["matches"] else "never matched")
+        + (f"; nearest miss: {row['nearest_miss']}" if row["nearest_miss"] else "")
+        for row in rows
+    ]
+    for key, outage in sandbox.outages.items():
+        rows.append({"id": key, "fault": str(outage), "matches": 0, "hits": 1, "nearest_miss": ""})
+        text.append(f"Fault {key}: {outage}")
+    return {"faults": rows, "text": text or ["No fault is in force."]}
+
+
+def heal(sandbox: Sandbox, *, id: int | None) -> Json:  # noqa: A002 - a request field
+    """Handle the operation ``heal``."""
+    known = [*sandbox.rules, *sandbox.outages]
+    if id is not None and id not in known:
+        raise unknown("fault", str(id), map(str, known))
+    ended = known if id is None else [id]
+    for identity in ended:
+        sandbox.rules.pop(identity, None)
+        sandbox.end_outage(identity)
+    return {"text": [f"Ended {len(ended)} {'fault' if len(ended) == 1 else 'faults'}."]}

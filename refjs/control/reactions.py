@@ -1,0 +1,251 @@
+"""Waits for clients to react before the clock moves on.
+
+A round trip with each client collects the acks that are still in its write buffer. A handler can need longer than a
+round trip, so the server also waits a bounded real time for two reactions: the ack of a delivery, and the next pull
+request of a worker. That wait is counted in slices with a round trip after each, so it stretches on a busy machine.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from typing import TYPE_CHECKING, Final, NamedTuple, Protocol, TypeAlias, final
+
+from refjs.control import core_state
+from refjs.jetstream.consumers import acks
+from refjs.types.config import AckPolicy
+from refjs.types.units import SECOND, Nanos, Seq
+
+if TYPE_CHECKING:
+    from refjs.control.traffic import Traffic
+    from refjs.jetstream.consumers.consumer_host import ConsumerHost
+    from refjs.jetstream.streams.stream_host import StreamHost
+    from refjs.types.message import Message
+
+_Key: TypeAlias = tuple[str, str]
+"""The names of a stream and one of its consumers."""
+
+_SLICES: Final = 10
+_PONG_SECONDS: Final = 2.0
+"""How long a client may take to answer a ping."""
+_QUIET_ROUNDS: Final = 2
+"""The number of round trips without any message after which the clients count as quiet."""
+_BUSY_ROUNDS: Final = 50
+"""The number of round trips after which the clock moves although clients keep sending messages."""
+_BUSY_WAITS: Final = 50
+"""One step waits at most this many times ``wait``, even if deliveries and acks continue."""
+_HOPELESS: Final = 10
+"""After this many waits without any ack from a consumer, each further wait is one slice long."""
+_TRACKED_MAX: Final = 10_000
+"""The number of consumers, and of deliveries per consumer, that are remembered."""
+
+
+class Client(Protocol):
+    """A client connection, as far as waiting for it is concerned."""
+
+    pings: int
+    is_silent: bool
+
+    @property
+    def name(self) -> str:
+        """The name by which the user knows the client."""
+
+    @property
+    def is_reachable(self) -> bool:
+        """Whether the client has finished its handshake, and its connection and its server work."""
+
+    def ping(self) -> None:
+        """Send a PING."""
+
+
+class Servers(Protocol):
+    """The test server whose clients are awaited."""
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether a server has more work to do at the current time."""
+
+    def check_alive(self) -> None:
+        """Raise ``ControlError`` if the test server has stopped."""
+
+    def wake(self) -> None:
+        """Do the pending work, and write the output to the sockets."""
+
+    def leading_hosts(self) -> Iterator[StreamHost]:
+        """Yield each stream that a running server leads."""
+
+    def reachable_clients(self) -> Sequence[Client]:
+        """Return the clients that can be asked."""
+
+
+class Silence(NamedTuple):
+    """A client that missed a ping or a delivery."""
+
+    client: str
+    missed: str
+    stream: str = ""
+    consumer: str = ""
+
+
+@final
+@dataclass
+class _Expected:
+    """The reactions that the server expects from the clients of one consumer."""
+
+    deliveries: dict[Seq, Client] = field(default_factory=dict)
+    """The recent deliveries that have not been acknowledged in any way."""
+    in_progress: set[Seq] = field(default_factory=set)
+    slices: int = 0
+    """The number of slices that the server has waited since the consumer's last delivery or ack."""
+    expects_pull: bool = True
+    timeouts: int = 0
+
+
+@final
+class Reactions:
+    """Tracks which deliveries are unanswered, and waits until the clients of one test server are quiet."""
+
+    def __init__(self, sandbox: Servers) -> None:
+        self._sandbox = sandbox
+        self._expected: dict[_Key, _Expected] = {}
+        self._changed = asyncio.Event()
+        self.messages = 0
+        """The number of messages that have passed between the server and its clients."""
+
+    def clear(self) -> None:
+        """Forget all deliveries."""
+        self._expected.clear()
+
+    def notify(self) -> None:
+        """Wake the task that is waiting for clients."""
+        self._changed.set()
+
+    def _of(self, key: _Key) -> _Expected:
+        expected = self._expected.get(key)
+        if expected is None:
+            if len(self._expected) >= _TRACKED_MAX:
+                del self._expected[next(iter(self._expected))]
+            expected = self._expected[key] = _Expected()
+        return expected
+
+    def sent(self, client: Client, seen: Traffic) -> None:
+        """Record a message to a client."""
+        self.messages += 1
+        if seen.consumer:
+            expected = self._of((seen.stream, seen.consumer))
+            expected.deliveries[seen.seq] = client
+            expected.in_progress.discard(seen.seq)
+            expected.slices, expected.expects_pull = 0, True
+            if len(expected.deliveries) > _TRACKED_MAX:
+                expected.deliveries = dict(list(expected.deliveries.items())[_TRACKED_MAX // 2 :])
+
+    def received(self, seen: Traffic, message: Message) -> None:
+        """Record a message from a client."""
+        self.messages += 1
+        expected = self._expected.get((seen.stream, seen.consumer))
+        if expected is None:
+            return
+        if seen.kind != "ack":
+            expected.expects_pull = True
+        elif not message.payload().startswith(acks.PROGRESS):
+            expected.deliveries.pop(seen.seq, None)
+            expected.in_progress.discard(seen.seq)
+            expected.slices = expected.timeouts = 0
+        elif seen.seq in expected.deliveries:
+            expected.in_progress.add(seen.seq)  # The handler is still at work, so the wait continues.
+        self.notify()
+
+    async def settle(self, wait: Nanos, end: Nanos, silent: Counter[Silence], give_up: float) -> None:
+        """Return after the clients have reacted to everything, or after the wait for them has run out.
+
+        ``end`` is the time to which the clock will move. ``give_up`` is a limit on the monotonic clock, in seconds.
+        """
+        give_up = min(give_up, time.monotonic() + max(_BUSY_WAITS * wait / SECOND, 2 * _PONG_SECONDS))
+        quiet = busy = 0
+        while quiet < _QUIET_ROUNDS and busy < _BUSY_ROUNDS and time.monotonic() < give_up:
+            messages = self.messages
+            await self._round_trip(silent)
+            awaited = self._awaited(end) if wait else []
+            if awaited:
+                quiet = 0
+                if not await self._until(lambda: not self._awaited(end), wait / _SLICES / SECOND):
+                    await self._round_trip(silent)
+                    self._count_slice(end, silent)
+            elif messages == self.messages and not self._sandbox.is_busy:
+                quiet += 1
+            else:
+                quiet, busy = 0, busy + 1
+
+    async def flush_clients(self) -> None:
+        """Return after the server has everything that its clients have written so far."""
+        await self._round_trip(Counter())
+        self._sandbox.check_alive()
+
+    async def _until(self, is_done: Callable[[], bool], seconds: float) -> bool:
+        """Wait at most ``seconds`` for a condition, and return whether it holds."""
+        with suppress(TimeoutError):
+            async with asyncio.timeout(seconds):
+                while not is_done():
+                    self._changed.clear()
+                    await self._changed.wait()
+                    self._sandbox.check_alive()
+        return is_done()
+
+    async def _round_trip(self, silent: Counter[Silence]) -> None:
+        """Ping every client that has finished its handshake, and wait for the answers."""
+        self._sandbox.check_alive()
+        asked: list[Client] = []
+        for each in self._sandbox.reachable_clients():
+            if each.is_silent:
+                silent[Silence(each.name, "ping")] = 1
+            else:
+                each.ping()
+                asked.append(each)
+        self._sandbox.wake()
+        await asyncio.sleep(0)
+
+        def late() -> list[Client]:
+            return [each for each in asked if each.pings and each.is_reachable]
+
+        if not await self._until(lambda: not late(), _PONG_SECONDS):
+            for each in late():
+                each.is_silent = True
+                silent[Silence(each.name, "ping")] = 1
+
+    def _awaited(self, end: Nanos) -> list[tuple[_Key, _Expected]]:
+        """Return the consumers from whose clients a reaction is expected."""
+        found = []
+        for host in self._sandbox.leading_hosts():
+            timers = [each for each in core_state.data_timers(host) if each.at <= end] if host.consumers else []
+            for name, consumer in host.consumers.items():
+                expected = self._of((host.name, name))
+                _forget_settled(expected, consumer)
+                # A missing pull request matters only if the consumer has something to deliver or to lose.
+                matters = consumer.consumer.num_pending or consumer.consumer.pending.count_due()
+                matters = matters or any(each.consumer == name or each.kind == "schedule" for each in timers)
+                if expected.deliveries or (expected.expects_pull and matters and core_state.awaits_pull(consumer)):
+                    found.append(((host.name, name), expected))
+        return found
+
+    def _count_slice(self, end: Nanos, silent: Counter[Silence]) -> None:
+        """Count one slice of waiting, and stop waiting for the consumers whose time has run out."""
+        for key, expected in self._awaited(end):
+            expected.slices += 1
+            if expected.slices >= (_SLICES if expected.timeouts < _HOPELESS else 1):
+                ignored = [each for seq, each in expected.deliveries.items() if seq not in expected.in_progress]
+                silent.update(Silence(each.name, "delivery", *key) for each in ignored)
+                self._expected[key] = _Expected(expects_pull=False, timeouts=expected.timeouts + 1)
+
+
+def _forget_settled(expected: _Expected, host: ConsumerHost) -> None:
+    """Forget the deliveries that need no ack, and those whose client cannot react."""
+    consumer = host.consumer
+    if consumer.config.ack_policy not in (AckPolicy.EXPLICIT, AckPolicy.ALL):
+        expected.deliveries.clear()
+    for seq, client in list(expected.deliveries.items()):
+        if seq not in consumer.pending or not client.is_reachable or client.is_silent:
+            del expected.deliveries[seq]

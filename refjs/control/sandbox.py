@@ -1,0 +1,341 @@
+"""One test server: a standalone server or a cluster, with its own clock, faults and ports.
+
+The members of a cluster exchange their messages in memory, and their disks are in memory too. After each event, the
+sandbox runs its members until none has work left. The clock can therefore move whenever the clients are quiet.
+"""
+
+from __future__ import annotations
+
+import asyncio
+from collections import deque
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+from functools import partial
+from heapq import heappop, heappush
+from itertools import count
+from typing import Final, final
+
+from refjs.broker.broker import Broker
+from refjs.cluster import codec
+from refjs.cluster.events import PeerFound, PeerLost, PeerReceived, SendPeer
+from refjs.control import core_state
+from refjs.control.api import Api
+from refjs.control.clock import TestClock
+from refjs.control.conversation import Conversation
+from refjs.control.core_state import DataTimer
+from refjs.control.disk import VolatileDisk
+from refjs.control.fields import ControlError
+from refjs.control.member import Member
+from refjs.control.reactions import Reactions
+from refjs.control.rules import Rule
+from refjs.control.snapshot_file import Snapshot
+from refjs.engine.events import DeadlineReached
+from refjs.explain import Recorder
+from refjs.jetstream.streams.stream_host import StreamHost
+from refjs.server.log.logs import Log
+from refjs.types.rng import Rng
+from refjs.types.units import MILLISECOND, SECOND, Nanos, ServerId
+
+_DRIFT_MAX: Final = 2 * MILLISECOND
+"""While the clock is stopped, the real-time timers are corrected at most this often."""
+_RECOVERY: Final = 20 * SECOND
+"""The time within which a cluster notices a fault and elects new leaders."""
+
+
+@final
+@dataclass
+class Outage:
+    """A server fault that is in force. ``repair`` undoes the fault for one of its servers."""
+
+    kind: str
+    members: list[Member]
+    repair: Callable[[Member], None]
+    timer: Callable[[], None] | None = None
+    """The scheduled action that ends the fault, if the fault has a duration."""
+
+    def __str__(self) -> str:
+        return f"{self.kind} of {', '.join(member.name for member in self.members)}"
+
+    @property
+    def isolated(self) -> list[Member]:
+        """The servers that this fault cuts off from the others."""
+        return self.members if self.kind == "partition" else []
+
+
+def leader_of(members: list[Member], group: str) -> Member | None:
+    """Return the leader of a group. A deposed leader may not know its state yet, so the highest term wins."""
+    if len(members) == 1 and members[0].node is None:
+        return members[0]
+    leaders = [each for each in members if each.leads(group)]
+    return max(leaders, key=lambda each: each.node.group(group).raft.term if each.node else 0, default=None)
+
+
+@final
+class Sandbox:
+    """A test server. ``members`` holds its servers, and ``member.broker`` is the core of each."""
+
+    def __init__(self, api: Api, identity: str, names: list[str], clock: TestClock, seed: int) -> None:
+        self.api = api
+        self.shared_log: Log | None = None
+        """The log that receives the core's warnings and errors, if the members have no log of their own."""
+        self.id = identity
+        self.clock = clock
+        self.seed = seed
+        self.rng = Rng(seed)
+        self.now, self._offset = clock.read()
+        """The time of the event that is being handled."""
+        self.members = [Member(self, name) for name in names]
+        self.rules: dict[int, Rule] = {}
+        self.outages: dict[int, Outage] = {}
+        self.fault_ids = count(1)
+        self.reactions = Reactions(self)
+        self.recorder = Recorder(lambda: self.now)
+        self.lock = asyncio.Lock()
+        """Held by an operation that moves or replaces the clock."""
+        self.is_closed = False
+        self._recovers_until: Nanos = 0
+        """The time until which a jump includes the timers of the cluster layer, such as election timeouts."""
+        self._immediate: deque[Callable[[], None]] = deque()
+        self._scheduled: list[tuple[Nanos, int, Callable[[], None]]] = []
+        self._order = count()
+        self._timer: asyncio.TimerHandle | None = None
+
+    @property
+    def bug(self) -> BaseException | None:
+        """The internal error that has stopped one of the servers, if any."""
+        failures = [member.server.failure for member in self.members]
+        return next((each.exception() for each in failures if each.done()), None)
+
+    def check_alive(self) -> None:
+        """Raise ``ControlError`` if the test server has been deleted or has stopped after an internal error."""
+        if self.is_closed:
+            raise ControlError(f"the test server {self.id} has been deleted", 404)
+        if self.bug is not None:
+            raise ControlError(f"the test server {self.id} stopped after an internal error: {self.bug!r}", 500)
+
+    def leading_hosts(self) -> Iterator[StreamHost]:
+        """Yield each stream that a running server leads."""
+        for member in self.members:
+            if member.is_running:
+                yield from (host for host in core_state.stream_hosts(member.broker) if host.leading)
+
+    def reachable_clients(self) -> list[Conversation]:
+        """Return the open client connections of the running servers."""
+        return [each for member in self.members for each in member.conversations.values() if each.is_reachable]
+
+    def stream_groups(self) -> dict[str, tuple[str, list[Member]]]:
+        """Return the name of the Raft group and the servers of each stream, by the stream's name."""
+        cores = [member.broker.jetstream for member in self.members if member.is_up]
+        return {
+            each.name: (each.group, [one for one in self.members if one.node is None or one.name in each.peers])
+            for core in cores
+            if core is not None
+            for each in core.assignments()
+        }
+
+    # -- running --------------------------------------------------------------------------------------------------
+
+    def tick(self, *, exactly: bool = False) -> Nanos:
+        """Read the clock into ``now``, and keep the real-time timers in step with real time."""
+        self.now, offset = self.clock.read()
+        if abs(offset - self._offset) >= (1 if exactly else _DRIFT_MAX):
+            for member in self.members:
+                member.shift(offset - self._offset)
+            self._offset = offset
+        return self.now
+
+    def after(self, delay: Nanos, action: Callable[[], None]) -> None:
+        """Run ``action`` after ``delay`` on the test clock. Without a delay, it runs after the current event."""
+        if delay:
+            heappush(self._scheduled, (self.now + delay, next(self._order), action))
+        else:
+            self._immediate.append(action)
+
+    def route(self, sender: Member, effect: SendPeer) -> None:
+        """Pass a message to another member, unless a partition separates the two."""
+        for receiver in self.members:
+            if receiver.name == effect.peer and self._are_connected(sender, receiver):
+                event = PeerReceived(codec.decode(codec.encode(effect.message)))  # Members must share no state.
+                self._immediate.append(partial(receiver.take, event))
+
+    def _are_connected(self, one: Member, other: Member) -> bool:
+        return all((one in each.isolated) == (other in each.isolated) for each in self.outages.values())
+
+    def drain(self) -> None:
+        """Deliver the messages between members, and complete fsyncs, until nothing is left."""
+        while self._immediate:
+            self._immediate.popleft()()
+
+    def run(self) -> None:
+        """Do all work that is due at ``now``, write the output to the sockets, and set the timer."""
+        self.drain()
+        while self._scheduled and self._scheduled[0][0] <= self.now:
+            heappop(self._scheduled)[2]()
+            self.drain()
+        for member in self.members:
+            due = member.deadline()
+            if due is not None and due <= self.now:
+                member.turn(DeadlineReached())
+                self.drain()
+        for member in self.members:
+            member.flush()
+        self._arm()
+
+    def wake(self) -> None:
+        """Call ``run`` from outside an event, in such a way that an internal error stops only this test server."""
+        self.members[0].server.event_loop.turn(DeadlineReached())
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether a member has more work to do at the current time."""
+        return any(due is not None and due <= self.now for due in map(Member.deadline, self.members))
+
+    def _arm(self) -> None:
+        deadlines = [due for due in map(Member.deadline, self.members) if due is not None]
+        deadlines += [each[0] for each in self._scheduled[:1]]
+        if not deadlines or self.is_closed:
+            return
+        wait = min(deadlines) - self.now
+        if wait > 0 and not self.clock.is_running:
+            wait = max(wait, _DRIFT_MAX)  # If the deadline belongs to a data timer, it does not come closer.
+        loop = asyncio.get_running_loop()
+        if self._timer is not None:
+            if self._timer.when() <= loop.time() + wait / SECOND:
+                return
+            self._timer.cancel()
+        # uvloop rounds to milliseconds, and returns a handle without a time if the delay is rounded to 0.
+        self._timer = loop.call_later(max(wait, MILLISECOND) / SECOND, self._on_timeout)
+
+    def _on_timeout(self) -> None:
+        self._timer = None
+        self.wake()
+
+    # -- moving the clock -----------------------------------------------------------------------------------------
+
+    def timers(self) -> list[DataTimer]:
+        """Return all data timers, and the times at which delays and faults end."""
+        found = [timer for host in self.leading_hosts() for timer in core_state.data_timers(host)]
+        return found + [DataTimer(at, "fault") for at, _, _ in self._scheduled[:1]]
+
+    def expect_recovery(self) -> None:
+        """Include the cluster layer in the next jumps, for as long as it may need to recover from a change."""
+        self._recovers_until = self.now + _RECOVERY
+
+    def cluster_deadline(self) -> Nanos | None:
+        """Return the time of the cluster layer's next timer, or None if a jump may skip those timers."""
+        deadlines = [due for due in map(Member.cluster_deadline, self.members) if due is not None]
+        return min(deadlines) if deadlines and self.now < self._recovers_until else None
+
+    def jump_to(self, moment: Nanos) -> None:
+        """Move the stopped clock to ``moment``, and fire the timers that are due then."""
+        if self.now >= self._recovers_until:
+            for member in self.members:
+                member.lag += max(0, moment - self.now)
+        self.clock.move_to(moment)
+        self.tick(exactly=True)
+        self.wake()
+
+    # -- faults of whole servers ----------------------------------------------------------------------------------
+
+    def begin_outage(self, outage: Outage, duration: Nanos | None) -> int:
+        """Register a fault that has begun, schedule its end if it has a duration, and return its ID."""
+        identity = next(self.fault_ids)
+        self.outages[identity] = outage
+        self.expect_recovery()
+        if duration is not None:
+            outage.timer = partial(self.end_outage, identity)
+            self.after(duration, outage.timer)
+        return identity
+
+    def end_outage(self, identity: int) -> None:
+        """End a fault, unless it has ended already."""
+        outage = self.outages.pop(identity, None)
+        if outage is not None:
+            self.expect_recovery()
+            self._scheduled = sorted(each for each in self._scheduled if each[2] is not outage.timer)
+            for member in outage.members:
+                outage.repair(member)
+
+    def suffers(self, member: Member, *kinds: str) -> bool:
+        """Return whether a fault of one of the ``kinds`` affects ``member``."""
+        return any(each.kind in kinds and member in each.members for each in self.outages.values())
+
+    def restart(self, member: Member) -> None:
+        """Restart a member that is down, unless another fault keeps it down."""
+        if not self.suffers(member, "kill", "power_failure"):
+            member.restart()
+
+    def crash(self, stream: str, otherwise: str, duration: Nanos) -> None:
+        """Kill the leader of ``stream``, or else the member ``otherwise``, and restart it after ``duration``."""
+        group, members = self.stream_groups().get(stream, ("", []))
+        victim = leader_of(members, group) or next(each for each in self.members if each.name == otherwise)
+        victim.kill()
+        self.begin_outage(Outage("kill", [victim], self.restart), duration)
+
+    # -- starting and stopping members ----------------------------------------------------------------------------
+
+    def started(self, member: Member) -> None:
+        """Introduce a member that has a new core to the other members."""
+        self.recorder.attach(member.broker)
+        self.expect_recovery()
+        self.after(0, lambda: self.reconnect(member))
+
+    def reconnect(self, member: Member) -> None:
+        """Report the routes between ``member`` and the members that it can reach as established."""
+        for other in self.members:
+            if other is not member and other.is_up and member.is_up and self._are_connected(member, other):
+                member.take(PeerFound(ServerId(other.name)))
+                other.take(PeerFound(ServerId(member.name)))
+
+    def stopped(self, member: Member) -> None:
+        """Let the other members notice that their routes to ``member`` have closed."""
+        self.recorder.detach(member.name)
+        self.expect_recovery()
+        for other in self.members:
+            if other is not member and self._are_connected(member, other):
+                self.after(0, partial(other.take, PeerLost(ServerId(member.name))))
+
+    def boot(self, clock: TestClock, snapshot: Snapshot | None = None) -> None:
+        """Replace the clock and all cores. Start with the data of ``snapshot``, or else with empty disks.
+
+        If a core cannot start, the exception leaves the test server unchanged.
+        """
+        now, lag = clock.now(), _RECOVERY if len(self.members) > 1 else 0
+        disks = [VolatileDisk(snapshot.disks[index] if snapshot else {}) for index in range(len(self.members))]
+        cores = [member.new_core(disk, now, lag) for member, disk in zip(self.members, disks, strict=True)]
+        if snapshot is not None and isinstance(cores[0], Broker):  # A cluster has its memory streams on its disks.
+            core_state.load_memory_streams(cores[0], snapshot.memory_streams)
+        for member in self.members:
+            member.kill()
+        self._immediate.clear()
+        self._scheduled.clear()
+        self.outages.clear()
+        self.rules.clear()
+        self.reactions.clear()
+        self.recorder = Recorder(lambda: self.now)
+        self.clock = clock
+        self.now, self._offset = clock.read()
+        for member, disk, core in zip(self.members, disks, cores, strict=True):
+            member.disk, member.pauses, member.sync_time, member.write_time = disk, 0, 0, 0
+            member.start(core, lag)
+        self.run()
+        self._elect()
+
+    def _elect(self) -> None:
+        """Run the cluster layer, whose clock starts in the past, until every Raft group has a leader."""
+        nodes = [member.node for member in self.members if member.node is not None]
+        while nodes and self.members[0].lag and not all(each.raft.leader for n in nodes for each in n.groups()):
+            due = min(due for due in map(Member.cluster_deadline, self.members) if due is not None)
+            for member in self.members:
+                member.lag = max(0, member.lag - max(0, due - self.now))
+            self.run()
+
+    async def close(self) -> None:
+        """Stop all servers. A connection with a control request in progress is closed after the reply."""
+        self.is_closed = True
+        self.reactions.notify()
+        if self._timer is not None:
+            self._timer.cancel()
+        for member in self.members:
+            if hasattr(member, "server"):  # The member's startup may have failed.
+                await member.server.close()

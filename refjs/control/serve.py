@@ -1,0 +1,68 @@
+"""Runs ``refjs serve --testing``: checks the options, and serves a ``Hub`` until a signal stops the process."""
+
+from __future__ import annotations
+
+import os
+import re
+import sys
+from typing import Final
+
+from refjs.control.http import is_loopback
+from refjs.control.hub import Hub
+from refjs.control.operations import API_PATH, SUBJECT_PREFIX, TOKEN_VARIABLE
+from refjs.server.commands import running
+from refjs.server.commands.chosen_options import read_options
+from refjs.server.commands.flags import Values
+from refjs.server.listen import Sockets
+from refjs.server.log.logs import Log
+from refjs.server.options import ServerOptions
+from refjs.server.ports import ANY_HOST, RANDOM_PORT
+from refjs.types.log_line import Level
+
+_LOOPBACK: Final = "127.0.0.1"
+
+
+def serve(options: ServerOptions, flags: Values) -> int:
+    """Run a test server, and return the exit code."""
+    token = os.environ.get(TOKEN_VARIABLE, "")
+    # The defaults are set as flags, so that they also apply after a reload.
+    flags.switches["jetstream"] = True
+    if not token and options.host == ANY_HOST:
+        flags.texts.setdefault("addr", _LOOPBACK)
+    if not options.monitor.port and not options.monitor.tls_port:
+        flags.numbers["http_port"] = RANDOM_PORT
+    options = read_options(flags)
+    refusal = _refusal(options, token)
+    if refusal:
+        sys.stderr.write(f"refjs serve: {refusal}\n")
+        return running.CANNOT_START
+
+    async def main(log: Log) -> int:
+        hub = Hub(options, log, token, Sockets(options.addresses()))
+        try:
+            return await running.run_server(hub.server, flags, lambda: _announce(hub))
+        finally:
+            await hub.close()
+
+    return running.run_process(options, main)
+
+
+def _refusal(options: ServerOptions, token: str) -> str:
+    """Return why a test server cannot run with these options, or an empty string."""
+    if options.cluster is not None:
+        return "--testing does not support routes; start it without them and run refjs ctl create --size 3"
+    if options.monitor.tls_port:
+        return "--testing does not support HTTPS monitoring; use -m instead"
+    if not re.fullmatch("[!-~]*", token):
+        return f"{TOKEN_VARIABLE} must consist of printable ASCII characters without spaces"
+    for host in (options.host, options.monitor.host or options.host):
+        if not token and not is_loopback(host):
+            return f"--testing lets any client delete all data, so set {TOKEN_VARIABLE} to listen on {host}"
+    return ""
+
+
+def _announce(hub: Hub) -> None:
+    hub.started()
+    ignored = ", and the store directory is ignored" if hub.options.store_dir else ""
+    hub.log.write(Level.WARN, f"Testing mode: all data is kept in memory{ignored}")
+    hub.log.note(f"Control API on {SUBJECT_PREFIX}> and {hub.root.members[0].http_url}{API_PATH}")

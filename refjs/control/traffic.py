@@ -1,0 +1,63 @@
+"""Classifies the messages between a test server and its clients by kind, stream and consumer."""
+
+from __future__ import annotations
+
+from typing import Final, NamedTuple
+
+from refjs.jetstream.consumers.reply_subjects import clients_number, in_old_form, is_whole
+from refjs.types.units import Seq, Subject
+
+_ACK: Final = b"$JS.ACK."
+_VERBS_WITH_OBJECT: Final = frozenset((b"MSG", b"LEADER", b"PEER", b"DURABLE"))
+"""The API verbs that consist of two tokens, such as ``MSG.GET``."""
+
+
+class Traffic(NamedTuple):
+    """One message. ``kind`` is one of ``operations.TRAFFIC``, and unknown or inapplicable fields are empty."""
+
+    kind: str
+    subject: Subject
+    stream: str = ""
+    consumer: str = ""
+    seq: Seq = 0
+    """The stream sequence of a delivered or acknowledged message."""
+
+
+def from_client(subject: Subject) -> Traffic:
+    """Classify a message that a client has published. The stream of a plain publish is not looked up."""
+    if subject.startswith(_ACK):
+        return _with_position("ack", subject, subject)
+    if subject.startswith(b"$JS."):
+        tokens = subject.split(b".")
+        if b"API" in tokens[1:3]:  # A domain may precede ``API``.
+            return _request(subject, tokens[tokens.index(b"API") + 1 :])
+    return Traffic("publish", subject)
+
+
+def to_client(subject: Subject, reply: Subject) -> Traffic:
+    """Classify a message that the server sends to a client."""
+    return _with_position("delivery", subject, reply) if reply.startswith(_ACK) else Traffic("delivery", subject)
+
+
+def _with_position(kind: str, subject: Subject, ack: Subject) -> Traffic:
+    old = ack if is_whole(ack) else in_old_form(ack)
+    if not old:
+        return Traffic(kind, subject)
+    _, _, stream, consumer, _, seq, *_ = old.split(b".")
+    return Traffic(kind, subject, _name(stream), _name(consumer), clients_number(seq) or 0)
+
+
+def _request(subject: Subject, tokens: list[bytes]) -> Traffic:
+    padded = tokens + [b""] * 5
+    group, verb, names = padded[0], padded[1], padded[2:]
+    if group not in (b"STREAM", b"CONSUMER", b"DIRECT"):
+        return Traffic("api", subject)
+    is_pull = (group, verb, names[0]) == (b"CONSUMER", b"MSG", b"NEXT")
+    stream, consumer, *_ = names[1:] if verb in _VERBS_WITH_OBJECT else names
+    return Traffic(
+        "pull" if is_pull else "api", subject, _name(stream), _name(consumer) if group == b"CONSUMER" else ""
+    )
+
+
+def _name(token: bytes) -> str:
+    return token.decode(errors="replace")
