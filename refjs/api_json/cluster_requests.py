@@ -13,7 +13,12 @@ from refjs.types.config import Placement
 from refjs.types.profile import Profile
 
 _STEP_DOWN: Final = Struct("server.JSApiLeaderStepdownRequest", {"placement": PLACEMENT})
-_PEER: Final = Struct("server.JSApiStreamRemovePeerRequest", {"peer": TEXT})
+_PEER: Final = {
+    "stream_remove_peer_response": Struct("server.JSApiStreamRemovePeerRequest", {"peer": TEXT}),
+    "stream_evacuate_peer_response": Struct("server.JSApiStreamEvacuatePeerRequest", {"peer": TEXT}),
+    "consumer_remove_peer_response": Struct("server.JSApiConsumerRemovePeerRequest", {"peer": TEXT}),
+    "consumer_evacuate_peer_response": Struct("server.JSApiConsumerEvacuatePeerRequest", {"peer": TEXT}),
+}
 _SERVER: Final = {"peer": TEXT, "peer_id": TEXT}
 _REMOVE: Final = Struct("server.JSApiMetaServerRemoveRequest", _SERVER)
 _EVACUATE: Final = Struct("server.JSApiMetaServerEvacuateRequest", _SERVER)
@@ -47,9 +52,12 @@ def decode_step_down(body: bytes, profile: Profile) -> Placement | ApiError:
     return Placement() if wish is None else Placement(wish.text("cluster"), wish.texts("tags"), wish.text("preferred"))
 
 
-def decode_peer(body: bytes, profile: Profile) -> str | ApiError:
-    """Decode the name or ID of the server to remove from a stream's peer set (CLU-CHG-005)."""
-    record = decode_optional(body, _PEER, profile)
+def decode_peer(body: bytes, kind: str, profile: Profile) -> str | ApiError:
+    """Decode the name or ID of the server to remove from a stream's or consumer's peer set (CLU-CHG-005).
+
+    ``kind`` is the type of the response to the request.
+    """
+    record = decode_optional(body, _PEER[kind], profile)
     return record if isinstance(record, ApiError) else record.text("peer") or table.BAD_REQUEST
 
 

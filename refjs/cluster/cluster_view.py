@@ -22,13 +22,13 @@ from refjs.raft.node import Raft
 from refjs.raft.state import Role
 from refjs.replica.metadata_entries import AssignStream
 from refjs.types.capability import Capability
-from refjs.types.config import Placement, StorageKind, StreamConfig
+from refjs.types.config import Placement, StreamConfig
+from refjs.types.group_names import stream_group_name
 from refjs.types.peer_id import peer_id
 from refjs.types.plain import decode_stream_config
 from refjs.types.records import DesiredInfo, GroupInfo, PeerInfo
 from refjs.types.units import SECOND, Nanos, ServerId
 
-_TOKEN_SIZE: Final = 8
 _RECENT: Final[Nanos] = 5 * SECOND
 _STATES: Final = {Role.LEADER: "LEADER", Role.FOLLOWER: "FOLLOWER"}
 
@@ -58,7 +58,7 @@ class GroupedClusterView(ClusterView):
     # -- queries --------------------------------------------------------------------------------------------------
 
     def groups(self) -> list[GroupView]:
-        return [_view_of(group, self._logs.now) for group in self._logs.groups.values()]
+        return [_view_of(group, self._logs) for group in self._logs.groups.values()]
 
     def describe(self, assignment: AssignStream) -> GroupInfo:
         info = GroupInfo(self._options.cluster_name)
@@ -69,8 +69,7 @@ class GroupedClusterView(ClusterView):
         if len(assignment.holders()) == 1:
             return info
         config = decode_stream_config(assignment.config)
-        kind = "M" if config.storage is StorageKind.MEMORY else "F"
-        info.group = f"S-R{len(assignment.peers)}{kind}-{assignment.group[-_TOKEN_SIZE:]}"
+        info.group = stream_group_name(assignment.group, len(assignment.peers), config.storage)
         info.leader_since = group.led_since
         info.traffic_account = self._options.security.system_account
         info.replicas = [each for each in self.members(group.name) if each.name != info.leader]
@@ -119,7 +118,8 @@ class GroupedClusterView(ClusterView):
         offline = not self._roster.online(peer, now)
         progress = raft.state.progress.get(peer)
         if progress is None:
-            return PeerInfo(peer, current=peer in (raft.me, raft.leader), offline=offline)
+            active = now - raft.state.heard_at if peer == raft.leader and peer != raft.me else 0
+            return PeerInfo(peer, peer in (raft.me, raft.leader), offline, active)
         lag = max(0, raft.commit - progress.match)
         # A new peer is not reported as current until its promotion to voter commits, because until then the group may
         # still need its previous members.
@@ -257,9 +257,9 @@ def _desired(assignment: AssignStream, group: Group) -> DesiredInfo:
     return desired
 
 
-def _view_of(group: Group, now: Nanos) -> GroupView:
-    """Return the monitoring view of a Raft group at time ``now``."""
-    raft = group.raft
+def _view_of(group: Group, logs: ClusterLogs) -> GroupView:
+    """Return the monitoring view of a Raft group."""
+    raft, now = group.raft, logs.now
     state = raft.state
     members = [_member(raft, peer, now) for peer in raft.peers if peer != raft.me]
     there = 1 + sum([member.current for member in members])
@@ -267,6 +267,7 @@ def _view_of(group: Group, now: Nanos) -> GroupView:
         name=group.name,
         state=_STATES.get(raft.role, "CANDIDATE"),
         leader=raft.leader,
+        leader_since=group.led_since,
         size=len(raft.peers),
         quorum=state.members.quorum,
         rescued=state.members.lowered > 0,
@@ -277,6 +278,8 @@ def _view_of(group: Group, now: Nanos) -> GroupView:
         first_index=state.memory_log.base_index + 1,
         last_index=raft.last_index,
         last_term=state.memory_log.last_term,
+        log_bytes=state.store.entries_size,
+        compacted_at=logs.meta_compacted_at if group.name == META else 0,
         is_member=raft.me in raft.peers,
         has_quorum=there >= state.members.quorum if raft.role is Role.LEADER else bool(raft.leader),
         heals=raft.fenced,

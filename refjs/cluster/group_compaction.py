@@ -132,6 +132,7 @@ class GroupCompaction:
         if group.name == META:
             group.raft.compact(group.raft.state.applied, jetstream.snapshot())
             if not group.raft.halted:
+                self._logs.meta_compacted_at = self._logs.now
                 self._logs.forget_left()
         elif host is not None and group.body_store is not None:
             group.raft.compact(group.raft.state.applied, group.body_store.save(host.replica), size)

@@ -137,6 +137,8 @@ class ClusterLogs(Logs):
 
         Only removals that this server has applied since it started are recorded.
         """
+        self.meta_compacted_at: Nanos = 0
+        """The time at which this server last compacted the meta log, or 0 if it has not done so since it started."""
         self.fault = ""
         """The reason why the disk failed, or an empty string if the disk works."""
         self._use_keys()

@@ -72,6 +72,8 @@ class GroupView:
     state: str
     """This server's role in the group: ``LEADER``, ``FOLLOWER`` or ``CANDIDATE``."""
     leader: str = ""
+    leader_since: Nanos = 0
+    """The time at which this server became the leader, or 0 if it is not the leader."""
     size: int = 0
     quorum: int = 0
     rescued: bool = False
@@ -83,6 +85,9 @@ class GroupView:
     first_index: int = 0
     last_index: int = 0
     last_term: int = 0
+    log_bytes: int = 0
+    compacted_at: Nanos = 0
+    """The time of the meta group's last compaction, or 0 if there was none. Other groups always report 0."""
     is_member: bool = True
     """Whether this server is a voting member of the Raft group. A non-voting server can only be a follower."""
     has_quorum: bool = False

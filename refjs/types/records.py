@@ -95,13 +95,21 @@ class GroupInfo:
     replicas: list[PeerInfo] = field(default_factory=list)
     desired: DesiredInfo | None = None
 
+    def servers(self) -> list[str]:
+        """Return the names of the leader, if there is one, and of the other replicas."""
+        return ([self.leader] if self.leader else []) + [peer.name for peer in self.replicas]
+
     def limited_to(self, size: int) -> GroupInfo:
-        """Return the cluster info reduced to ``size`` servers, keeping the leader and preferring online replicas."""
+        """Return the cluster info reduced to ``size`` servers, keeping the leader and preferring online replicas.
+
+        The replicas are those whose names follow the leader's name, wrapping around. A suitable leader can therefore
+        exclude any one server (CLU-CHG-010).
+        """
         if not self.leader or size > len(self.replicas):
             return self
         if size == 1:
             return GroupInfo(self.cluster, leader=self.leader)
-        chosen = sorted(self.replicas, key=lambda peer: peer.offline)[: size - 1]
+        chosen = sorted(self.replicas, key=lambda peer: (peer.offline, peer.name < self.leader))[: size - 1]
         kept = [peer for peer in self.replicas if peer in chosen]
         return GroupInfo(
             self.cluster, self.group, self.leader, self.leader_since, self.traffic_account, kept, self.desired

@@ -107,8 +107,8 @@ class SystemEvents:
     # -- timers -------------------------------------------------------------------------------------------------
 
     def _interest_changed(self, subscription: Subscription, delta: int) -> None:
-        """Start the timers for periodic events when a client subscribes in the system account."""
-        if delta < 0 or subscription.client is None:
+        """Start the timers for periodic events when a client of any server subscribes in the system account."""
+        if delta < 0 or subscription.sink is not None:
             return
         if self._statsz_timer.deadline is None and self._system.has_interest(self._statsz_subject):
             self._set_statsz_timer()
@@ -127,7 +127,7 @@ class SystemEvents:
         for account in self._source.accounts():
             if account.connections:
                 self._publish_connections(account)
-        if self._system.connections:
+        if self._system.connections or self._system.leafnodes or not self._engine.cluster_view.is_standalone:
             self._engine.timers.set(self._conns_timer, now + _CONNS_PERIOD)
 
     # -- publishing ---------------------------------------------------------------------------------------------

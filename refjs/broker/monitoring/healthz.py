@@ -121,6 +121,8 @@ def healthz(source: PageSource, options: HealthzOptions) -> Health:
         return Health(_UNAVAILABLE, "JetStream is not available: its metadata is damaged", "JETSTREAM")
     if source.jetstream is None or options.enabled_only:
         return Health()
+    if not is_standalone:
+        return Health() if options.server_only else _in_cluster(source, options)
     if not options.account:
         return _all_healthy(source) if not (options.server_only or options.meta_only) else Health()
     return _assets(source, options)
@@ -161,35 +163,44 @@ def _unrecovered(account: str, stream: str) -> Health:
     return Health(_UNAVAILABLE, error, "STREAM", account, stream)
 
 
-def _with_others(source: PageSource) -> Health:
-    """Check that this server is up to date in the meta group and in the Raft group of each stream (CLU-REC-004)."""
+def _meta_health(source: PageSource) -> Health:
+    """Check that this server is up to date in the meta group (CLU-REC-004)."""
     meta = meta_of(source)
     if meta is None or not meta.leader or not meta.is_member:
         return Health(_UNAVAILABLE, "JetStream has not established contact with a meta leader", "JETSTREAM")
     if not meta.has_quorum or meta.heals or meta.applied < meta.committed:
         return Health(_UNAVAILABLE, "JetStream is not current with the meta leader", "JETSTREAM")
-    groups = {group.name: group for group in source.groups()}
-    for account, streams in source.jetstream.streams.items() if source.jetstream is not None else ():
-        for name, host in streams.hosts.items():
-            group = groups.get(host.assignment.group)
-            is_new = source.engine.now - host.assignment.timestamp < _CREATION
-            is_led = group is not None and group.has_quorum
-            if (group is not None and (group.fault or group.heals)) or not (is_led or is_new):
-                error = f"JetStream stream '{account} > {name}' is not current"
-                return Health(_UNAVAILABLE, error, "STREAM", account, name)
     return Health()
 
 
+def _in_cluster(source: PageSource, options: HealthzOptions) -> Health:
+    """Check the meta group, and then the Raft group of each stream that ``options`` selects (CLU-REC-004)."""
+    verdict = _meta_health(source)
+    if verdict.code != _OK or options.meta_only:
+        return verdict
+    verdict = _assets(source, options) if options.account else verdict
+    if verdict.code != _OK or source.jetstream is None:
+        return verdict
+    groups, faults = {group.name: group for group in source.groups()}, []
+    for account, streams in source.jetstream.streams.items():
+        for name, host in streams.hosts.items() if options.account in ("", account) else ():
+            group = groups.get(host.assignment.group)
+            is_new = source.engine.now - host.assignment.timestamp < _CREATION
+            is_led = group is not None and group.has_quorum
+            is_unhealthy = (group is not None and (group.fault != "" or group.heals)) or not (is_led or is_new)
+            if is_unhealthy and options.stream in ("", name):
+                error = f"JetStream stream '{account} > {name}' is not current: group node unhealthy"
+                faults.append(Health(_UNAVAILABLE, error, "STREAM", account, name))
+    return replace(faults[0], others=tuple(faults[1:])) if faults else verdict
+
+
 def _all_healthy(source: PageSource) -> Health:
-    """Check the health of all streams.
+    """Check the health of all streams of a standalone server.
 
     A stream that was stored by a newer release of the server is not reported as unhealthy.
     """
     if source.jetstream is None:
         return Health()
-    # In a cluster, also check that each local replica is up to date with its Raft group.
-    if not source.engine.cluster_view.is_standalone:
-        return _with_others(source)
     for account, streams in source.jetstream.streams.items():
         for name, host in streams.hosts.items():
             if host.log.fault:

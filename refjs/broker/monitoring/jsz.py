@@ -6,16 +6,18 @@ from typing import Final, final
 
 from refjs.account.config import NO_LIMIT, JetStreamLimits
 from refjs.api_json.answers import consumer_members, state_json
+from refjs.api_json.cluster_json import group_json
 from refjs.api_json.config_json import source_info_json, stream_config_json
+from refjs.broker.monitoring.assets import LocalStream, local_streams
 from refjs.broker.monitoring.page_options import BadOptionError, PageOptions
 from refjs.broker.monitoring.page_source import PAGE_LIMIT, PageSource
-from refjs.broker.monitoring.raft import meta_json, replicas_json
+from refjs.broker.monitoring.raft import meta_json
 from refjs.broker.monitoring.varz import add_jetstream_stats, add_usage, jetstream_config, jetstream_limits
 from refjs.jetstream.api.account_streams import AccountStreams
-from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.lazy_dataclass import dataclass
 from refjs.types.config import StorageKind
 from refjs.types.json_members import Members, array
+from refjs.types.json_text import quote
 from refjs.types.time_text import format_time
 
 _UNLIMITED: Final = (1 << 64) - 1
@@ -75,7 +77,7 @@ def jsz(source: PageSource, options: JszOptions) -> str:
     if source.jetstream is not None:
         members.some_raw("limits", jetstream_limits(source))
     accounts = [] if source.jetstream is None else list(source.jetstream.streams.values())
-    _add_counts(members, [host for streams in accounts for host in streams.hosts.values()], raft=options.raft)
+    _add_counts(members, local_streams(source), raft=options.raft)
     members.some_raw("meta_cluster", meta_json(source))
     shown = _chosen(accounts, options)
     if shown:
@@ -107,20 +109,16 @@ def _chosen(accounts: list[AccountStreams], options: JszOptions) -> list[Account
     return sorted(accounts, key=lambda streams: streams.account.name)[offset : offset + limit]
 
 
-def _add_counts(members: Members, hosts: list[StreamHost], *, raft: bool) -> None:
-    leading = [host for host in hosts if host.leading]
+def _add_counts(members: Members, streams: list[LocalStream], *, raft: bool) -> None:
+    hosts, leading = [each.host for each in streams], [each for each in streams if each.host.leading]
     members.number("streams", len(hosts))
     if raft:
         members.some_number("streams_leader", len(leading))
-    members.number("consumers", sum([_listed(host) for host in hosts]))
+    members.number("consumers", sum([each.listed_consumers() for each in streams]))
     if raft:
-        members.some_number("consumers_leader", sum([_listed(host) for host in leading]))
+        members.some_number("consumers_leader", sum([each.listed_consumers() for each in leading]))
     members.number("messages", sum([len(host.replica.stream.store) for host in hosts]))
     members.number("bytes", sum([host.replica.stream.store.bytes for host in hosts]))
-
-
-def _listed(host: StreamHost) -> int:
-    return sum(not consumer.config.direct for consumer in host.replica.consumers.values())
 
 
 def _account(source: PageSource, streams: AccountStreams, options: JszOptions) -> str:
@@ -139,7 +137,7 @@ def _account(source: PageSource, streams: AccountStreams, options: JszOptions) -
     if options.streams:
         shown = [host for host in streams.hosts.values() if host.leading or not _leaders_only(options)]
         if shown:
-            members.raw("stream_detail", array([_stream(source, host, options) for host in shown]))
+            members.raw("stream_detail", array([_stream(LocalStream(source, host), options) for host in shown]))
     return members.done()
 
 
@@ -152,23 +150,13 @@ def _allowed(limit: int) -> int:
     return _UNLIMITED if limit == NO_LIMIT else limit
 
 
-def _cluster(source: PageSource, host: StreamHost) -> str:
-    """Return a stream's cluster name, leader and replicas as JSON."""
-    group = next((each for each in source.groups() if each.name == host.assignment.group), None)
+def _stream(stream: LocalStream, options: JszOptions) -> str:
+    info = stream.host.info()
+    info.state.consumer_count = stream.listed_consumers()
     members = Members()
-    members.some_text("name", source.engine.options.cluster_name if group is not None else "")
-    members.some_text("leader", source.engine.options.server_name if group is None else group.leader)
-    if group is not None and group.size > 1:
-        members.some_raw("replicas", replicas_json(source, group))
-    return members.done()
-
-
-def _stream(source: PageSource, host: StreamHost, options: JszOptions) -> str:
-    info = host.info()
-    members = Members()
-    members.text("name", host.name)
+    members.text("name", stream.host.name)
     members.raw("created", f'"{format_time(info.created)}"')
-    members.raw("cluster", _cluster(source, host))
+    members.raw("cluster", group_json(stream.cluster()))
     if options.config:
         members.raw("config", stream_config_json(info.config, None))
     members.raw("state", state_json(info.state))
@@ -176,11 +164,23 @@ def _stream(source: PageSource, host: StreamHost, options: JszOptions) -> str:
         ("consumer_detail", options.consumers, False),
         ("direct_consumer_detail", options.consumers and options.direct_consumers, True),
     ):
-        consumers = [each.info() for each in host.consumers.values() if each.consumer.config.direct is direct]
-        shown = [f"{{{consumer_members(info, config=options.config)}}}" for info in consumers if wanted]
+        consumers = [stream.consumer_info(each) for each in stream.consumers if wanted and each.config.direct is direct]
+        shown = [f"{{{consumer_members(each, config=options.config)}}}" for each in consumers]
         members.some_raw(name, array(shown) if shown else "")
     if info.mirror is not None:
         members.raw("mirror", source_info_json(info.mirror))
     if info.sources:
         members.raw("sources", array([source_info_json(each) for each in info.sources]))
+    if options.raft and stream.group_name:
+        members.text("stream_raft_group", stream.group_name)
+        members.some_raw("consumer_raft_groups", _consumer_groups(stream) if options.consumers else "")
     return members.done()
+
+
+def _consumer_groups(stream: LocalStream) -> str:
+    groups = [
+        f'{{"name":{quote(each.name)},"raft_group":{quote(stream.group_name_of(each))}}}'
+        for each in stream.consumers
+        if not each.config.direct
+    ]
+    return array(groups) if groups else ""

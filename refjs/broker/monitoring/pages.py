@@ -81,6 +81,6 @@ def by_http(source: PageSource, name: str, given: PageOptions) -> Answer | None:
         text = PAGES[name](source, given)
     except BadOptionError as error:
         return Answer(_BAD_REQUEST, str(error), is_json=False, unreadable=error.unreadable)
-    if name == "raftz" and text == "{}":
+    if name == "raftz" and not source.groups():
         return Answer(_NOT_FOUND, NO_RAFT, is_json=False)
     return Answer(OK, laid_out(text, _WIDE) if name == "ipqueuesz" else laid_out(text))

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
+from refjs.api_json.cluster_json import replicas_json
 from refjs.broker.monitoring.page_options import PageOptions
 from refjs.broker.monitoring.page_source import PageSource
 from refjs.engine.cluster_state import GroupView, MemberView
-from refjs.types.json_members import Members, array
+from refjs.types.json_members import Members
 from refjs.types.json_text import quote
 from refjs.types.peer_id import peer_id
+from refjs.types.records import NEVER, PeerInfo
 from refjs.types.time_text import format_duration
 
 META: Final = "_meta_"
@@ -17,17 +19,35 @@ META: Final = "_meta_"
 
 
 def raftz(source: PageSource, given: PageOptions) -> str:
-    """Return the ``/raftz`` page, which lists this server's Raft groups under the system account's name.
+    """Return the ``/raftz`` page, which lists this server's Raft groups of one account (EVT-MON-017).
 
+    The default is the system account, which has the meta group.
     Raise ``BadOptionError`` if an option is invalid.
     """
-    account, wanted = given.text("acc", "account"), given.text("group")
-    system = source.engine.accounts.system.name
-    shown = [group for group in source.groups() if wanted in ("", group.name)]
-    if not shown or account not in ("", system):
-        return "{}"
-    groups = [f"{quote(group.name)}:{_group(source, group)}" for group in shown]
-    return f"{{{quote(system)}:{{{','.join(groups)}}}}}"
+    account, wanted = given.text("acc", "account") or source.engine.accounts.system.name, given.text("group")
+    named = _groups_of(source, account)
+    groups = [f"{quote(name)}:{_group(source, named[name])}" for name in sorted(named) if wanted in ("", name)]
+    return f"{{{quote(account)}:{{{','.join(groups)}}}}}" if groups else "{}"
+
+
+def _groups_of(source: PageSource, account: str) -> dict[str, GroupView]:
+    """Return an account's replicated groups by public name. A consumer is shown with the group of its stream."""
+    views = {group.name: group for group in source.groups()}
+    if account == source.engine.accounts.system.name:
+        return {META: views[META]} if META in views else {}
+    streams = None if source.jetstream is None or not views else source.jetstream.streams.get(account)
+    if streams is None:
+        return {}
+    from refjs.broker.monitoring.assets import LocalStream  # noqa: PLC0415 - imports the stream modules
+
+    named: dict[str, GroupView] = {}
+    for host in streams.hosts.values():
+        local, view = LocalStream(source, host), views.get(host.assignment.group)
+        if view is not None and local.is_replicated():
+            named[local.group_name] = view
+            for consumer in local.replicated_consumers():
+                named[local.group_name_of(consumer)] = view
+    return named
 
 
 def _group(source: PageSource, group: GroupView) -> str:
@@ -39,6 +59,8 @@ def _group(source: PageSource, group: GroupView) -> str:
     members.number("committed", group.committed)
     members.number("applied", group.applied)
     members.some_text("leader", _id(group.leader))
+    if group.leader_since:
+        members.time("leader_since", group.leader_since)
     members.some_flag("ever_had_leader", value=group.last_index > 0)
     members.number("term", group.term)
     members.some_text("voted_for", _id(group.vote))
@@ -51,6 +73,7 @@ def _group(source: PageSource, group: GroupView) -> str:
     members.some_text("write_error", group.fault)
     log = Members()
     log.number("messages", max(0, group.last_index - group.first_index + 1))
+    log.number("bytes", group.log_bytes)
     log.number("first_seq", group.first_index)
     log.number("last_seq", group.last_index)
     members.raw("wal", log.done())
@@ -79,16 +102,20 @@ def meta_of(source: PageSource) -> GroupView | None:
 
 
 def meta_json(source: PageSource, *, brief: bool = False) -> str:
-    """Return the meta group as JSON, or an empty string on a standalone server. ``brief`` omits the replicas."""
+    """Return the meta group as JSON, or an empty string on a standalone server.
+
+    With ``brief``, only the meta leader reports the cluster's name and the replicas.
+    """
     meta = meta_of(source)
     if meta is None:
         return ""
+    brief = brief and meta.leader != source.engine.options.server_name
     members = Members()
     members.text("name", META if brief else source.engine.options.cluster_name)
     members.some_text("leader", meta.leader)
     members.some_text("peer", _id(meta.leader))
     if not brief:
-        members.some_raw("replicas", replicas_json(source, meta))
+        members.some_raw("replicas", _replicas(source, meta))
     members.number("cluster_size", meta.size)
     members.number("quorum_needed", meta.quorum)
     if meta.rescued:
@@ -96,32 +123,26 @@ def meta_json(source: PageSource, *, brief: bool = False) -> str:
     members.number("pending", meta.committed - meta.applied)
     members.number("pending_requests", 0)
     members.number("pending_infos", 0)
-    members.raw("snapshot", f'{{"pending_entries":{max(0, meta.last_index - meta.first_index + 1)},"pending_size":0}}')
+    snapshot = Members()
+    snapshot.number("pending_entries", max(0, meta.last_index - meta.first_index + 1))
+    snapshot.number("pending_size", meta.log_bytes)
+    snapshot.time("last_time", meta.compacted_at or NEVER)
+    members.raw("snapshot", snapshot.done())
     return members.done()
 
 
-def replicas_json(source: PageSource, group: GroupView) -> str:
+def _replicas(source: PageSource, group: GroupView) -> str:
     """Return the other members of a Raft group as a JSON array (EVT-MON-014).
 
     If the Raft group has no leader, the array also includes this server.
     """
-    shown = group.members.copy()
+    known = {each.name: each for each in source.engine.cluster_view.members(group.name)}
+    shown: list[PeerInfo] = []
+    for member in group.members:
+        peer = known[member.name]
+        active = source.engine.now - member.heard_at if member.heard_at else 0
+        shown.append(PeerInfo(member.name, member.current and not peer.offline, peer.offline, active, peer.lag))
     if not group.leader:
-        shown.append(MemberView(source.engine.options.server_name, source.engine.now, current=True))
+        shown.append(PeerInfo(source.engine.options.server_name, current=True))
     shown.sort(key=lambda each: each.name)
-    away = _offline(source, group)
-    return array([_replica(source, each, offline=each.name in away) for each in shown]) if shown else ""
-
-
-def _offline(source: PageSource, group: GroupView) -> set[str]:
-    return {each.name for each in source.engine.cluster_view.members(group.name) if each.offline}
-
-
-def _replica(source: PageSource, peer: MemberView, *, offline: bool) -> str:
-    members = Members()
-    members.text("name", peer.name)
-    members.flag("current", value=peer.current and not offline)
-    members.some_flag("offline", value=offline)
-    members.number("active", source.engine.now - peer.heard_at if peer.heard_at else 0)
-    members.text("peer", peer_id(peer.name))
-    return members.done()
+    return replicas_json(shown) if shown else ""

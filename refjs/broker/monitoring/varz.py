@@ -144,7 +144,7 @@ def jetstream_config(source: PageSource, store_dir: str) -> str:
         members.some_text("store_dir", store_dir)
         members.some_number("sync_interval", options.sync_interval)
         members.some_text("domain", options.domain)
-        members.some_flag("compress_ok", value=facts.compress_ok)
+        members.some_flag("compress_ok", value=facts.compress_ok and source.engine.cluster_view.is_standalone)
         members.some_flag("strict", value=options.profile.strict_json)
     return members.done()
 
@@ -171,9 +171,17 @@ def add_jetstream_stats(members: Members, source: PageSource) -> None:
                 reserved[stream.store.storage] += max(stream.config.max_bytes, 0)
     add_usage(members, used, reserved)
     members.number("accounts", num_accounts)
-    members.number("ha_assets", 0)
+    members.number("ha_assets", _ha_assets(source))
     level = source.engine.profile.api_level if source.jetstream is not None else 0
     members.raw("api", f'{{"level":{level},"total":{asked},"errors":{failed}}}')
+
+
+def _ha_assets(source: PageSource) -> int:
+    if source.jetstream is None or source.engine.cluster_view.is_standalone:
+        return 0
+    from refjs.broker.monitoring.assets import ha_assets  # noqa: PLC0415 - imports the stream modules
+
+    return ha_assets(source)
 
 
 def add_usage(members: Members, used: dict[StorageKind, int], reserved: dict[StorageKind, int]) -> None:

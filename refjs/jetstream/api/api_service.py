@@ -89,6 +89,10 @@ _OF_ONE_STREAM: Final = (
 _OF_LEADERS: Final = (
     _Endpoint("STREAM.LEADER.STEPDOWN", 1, "stream_leader_stepdown_response", lambda by: by.cluster.step_down),
     _Endpoint("CONSUMER.LEADER.STEPDOWN", 2, "consumer_leader_stepdown_response", lambda by: by.cluster.step_down),
+    _Endpoint("CONSUMER.PEER.REMOVE", 2, "consumer_remove_peer_response", lambda by: by.cluster.remove_consumer_peer),
+    _Endpoint(
+        "CONSUMER.PEER.EVACUATE", 2, "consumer_evacuate_peer_response", lambda by: by.cluster.remove_consumer_peer
+    ),
 )
 _OF_KEEPERS: Final = (
     _Endpoint("STREAM.PEER.REMOVE", 1, "stream_remove_peer_response", lambda by: by.cluster.remove_peer),
@@ -136,10 +140,9 @@ class ApiService:
         self._for_meta: _Endpoints = (_INFO,)
         self._for_stream: _Endpoints = ()
         if streams.account is not engine.accounts.system:  # The system account supports only the INFO request.
-            self._for_meta = _FOR_META_ONLY if self._is_standalone else _FOR_META
             newer = engine.profile.newer_requests
-            known = _FOR_STREAM_ONLY if self._is_standalone else _FOR_STREAM
-            self._for_stream = tuple(each for each in known if ".".join(each.words) not in newer) if newer else known
+            self._for_meta = _without(newer, _FOR_META_ONLY if self._is_standalone else _FOR_META)
+            self._for_stream = _without(newer, _FOR_STREAM_ONLY if self._is_standalone else _FOR_STREAM)
         self._subscriptions: list[Subscription] = []
         self._subscribe(Subscription(_WHOLE, sink=self.receive, local=True))
         if not self._is_standalone:
@@ -246,6 +249,10 @@ class ApiService:
 
                 self._handlers = Handlers(self._engine, self._meta, self._streams)
             endpoint.handler(self._handlers)(request)
+
+
+def _without(names: frozenset[str], endpoints: _Endpoints) -> _Endpoints:
+    return tuple(each for each in endpoints if ".".join(each.words) not in names) if names else endpoints
 
 
 def _leave(_message: Message) -> bool:

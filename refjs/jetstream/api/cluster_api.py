@@ -7,6 +7,7 @@ from typing import final
 from refjs.api_json import answers
 from refjs.api_json.cluster_requests import decode_move, decode_peer, decode_step_down
 from refjs.api_json.fields import is_empty_request
+from refjs.consumer.config import replicas_of
 from refjs.engine.engine import Engine
 from refjs.errors import table
 from refjs.errors.table import ApiError
@@ -15,6 +16,7 @@ from refjs.jetstream.api.metadata_log import MetadataLog
 from refjs.jetstream.api.request import ApiRequest
 from refjs.jetstream.api.stream_moves import StreamMoves, moved, moved_back
 from refjs.replica.metadata_entries import AssignStream
+from refjs.types.config import Placement
 from refjs.types.plain import decode_stream_config
 
 
@@ -48,7 +50,7 @@ class ClusterApi:
 
     def remove_peer(self, request: ApiRequest) -> None:
         """Replace one server in a stream's peer set with another server (CLU-CHG-005)."""
-        peer = decode_peer(request.body, self._engine.profile)
+        peer = decode_peer(request.body, request.kind, self._engine.profile)
         known = self._streams.assignments.get(request.tokens[0])
         if isinstance(peer, ApiError):
             request.refuse(peer)
@@ -68,6 +70,36 @@ class ClusterApi:
         else:
             entry = moved(known, known.config, chosen, self._engine.now)
             self._meta.propose(entry, lambda refused: _answer(request, refused))
+
+    def remove_consumer_peer(self, request: ApiRequest) -> None:
+        """Replace one server in a consumer's peer set with another server of its stream (CLU-CHG-010)."""
+        peer = decode_peer(request.body, request.kind, self._engine.profile)
+        if isinstance(peer, ApiError):
+            request.refuse(peer)
+            return
+        host = request.find_stream()
+        if host is None:
+            return
+        consumer = host.replica.consumers.get(request.tokens[1])
+        if consumer is None:
+            request.refuse(table.CONSUMER_NOT_FOUND)
+        else:
+            size = replicas_of(consumer.config, host.replica.stream.config)
+            _answer(request, self._exclude(host.assignment, size, self._cluster_view.find(peer)))
+
+    def _exclude(self, assignment: AssignStream, size: int, gone: str) -> ApiError | None:
+        """Choose a stream leader under which a consumer with ``size`` replicas is not served by the server ``gone``.
+
+        A consumer's peers are the stream leader and the servers whose names follow the leader's name.
+        """
+        group = self._cluster_view.describe(assignment)
+        if group is None or gone not in group.limited_to(size).servers():
+            return table.CLUSTER_PEER_NOT_MEMBER
+        online = [group.leader, *[peer.name for peer in group.replicas if not peer.offline]]
+        others = sorted([name for name in online if name != gone], key=lambda name: (name < gone, name))
+        if len(others) < size or self._cluster_view.hand_over(assignment.group, Placement(preferred=others[0])):
+            return table.PEER_REMAP
+        return None
 
     def cancel_move(self, request: ApiRequest) -> None:
         """Cancel a stream move and return the stream to its original servers (CLU-CHG-004)."""

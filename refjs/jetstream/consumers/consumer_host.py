@@ -10,7 +10,6 @@ from typing import Final, final
 from refjs.account.account import Account
 from refjs.account.subscription import Subscription
 from refjs.api_json.delivery_requests import decode_pull_request
-from refjs.consumer.config import replicas_of
 from refjs.consumer.consumer import Applied, Consumer, Delivery
 from refjs.consumer.entries import (
     Acknowledge,
@@ -28,6 +27,7 @@ from refjs.engine.engine import Engine, Worker
 from refjs.engine.timers import Timer
 from refjs.jetstream.consumers import acks
 from refjs.jetstream.consumers.advisories import Advisories
+from refjs.jetstream.consumers.consumer_info import replicated_info
 from refjs.jetstream.consumers.delivery import Changes, Decision, DeliveryService
 from refjs.jetstream.consumers.delivery_order import DeliveryOrder, ReplayPace
 from refjs.jetstream.consumers.inactivity import Inactivity
@@ -533,32 +533,12 @@ class ConsumerHost(Worker):
 
     def info(self) -> ConsumerInfo:
         """Return the data for a consumer info response (CON-API-011)."""
-        consumer = self.consumer
-        return ConsumerInfo(
-            stream_name=self.group.name,
-            name=self.name,
-            created=consumer.created,
-            config=consumer.config,
-            delivered=consumer.delivered,
-            ack_floor=consumer.ack_floor,
-            num_ack_pending=len(consumer.pending),
-            num_redelivered=len(consumer.deliveries) if consumer.config.max_deliver != 1 else 0,
-            num_waiting=self.service.waiting(),
-            num_pending=consumer.num_pending,
-            ts=self.engine.now,
-            cluster=self._pick_servers(),
-            push_bound=bool(consumer.config.deliver_subject) and self.service.active(),
-            pause_remaining=max((consumer.config.pause_until or 0) - self.engine.now, 0),
-            pinned=self.service.pinned(),
-        )
-
-    def _pick_servers(self) -> GroupInfo | None:
-        """Return the ``cluster`` field of a consumer info response, with one server for each requested replica.
-
-        Every server that hosts the stream also stores the consumer, even if the consumer requested fewer replicas.
-        """
-        index, stream = self.group.cluster_info(), self.group.replica.stream.config
-        return None if index is None else index.limited_to(replicas_of(self.consumer.config, stream))
+        consumer, group = self.consumer, self.group
+        info = replicated_info(consumer, group.replica.stream.config, group.cluster_info(), self.engine.now)
+        info.num_waiting, info.num_pending = self.service.waiting(), consumer.num_pending
+        info.push_bound = bool(consumer.config.deliver_subject) and self.service.active()
+        info.pinned = self.service.pinned()
+        return info
 
     # -- timers -------------------------------------------------------------------------------------------------
 

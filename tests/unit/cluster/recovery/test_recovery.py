@@ -178,7 +178,7 @@ def test_a_stream_whose_leader_is_lost_during_a_refill_goes_on() -> None:
     net.start(away)
     full = net.groups(STREAM)[leader].raft.commit
     assert net.run_until(lambda: away in net.groups(STREAM) and 0 < net.groups(STREAM)[away].raft.commit < full)
-    assert _health(net, away) == (503, "JetStream stream '$G > S' is not current")
+    assert _health(net, away) == (503, "JetStream stream '$G > S' is not current: group node unhealthy")
 
     net.kill(leader)
     assert net.elect(STREAM) not in (leader, away)

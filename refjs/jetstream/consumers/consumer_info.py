@@ -1,0 +1,46 @@
+"""The part of a consumer's info that every replica of its stream knows (CON-API-011, CLU-INF-001)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from refjs.consumer.config import replicas_of
+from refjs.consumer.consumer import Consumer
+from refjs.types.config import StreamConfig
+from refjs.types.group_names import consumer_group_name
+from refjs.types.records import ConsumerInfo, GroupInfo
+from refjs.types.units import Nanos
+
+
+def replicated_info(consumer: Consumer, stream: StreamConfig, group: GroupInfo | None, now: Nanos) -> ConsumerInfo:
+    """Return a consumer's info as a follower reports it, given the cluster info of the consumer's stream."""
+    return ConsumerInfo(
+        stream_name=stream.name,
+        name=consumer.name,
+        created=consumer.created,
+        config=consumer.config,
+        delivered=consumer.delivered,
+        ack_floor=consumer.ack_floor,
+        num_ack_pending=len(consumer.pending),
+        num_redelivered=len(consumer.deliveries) if consumer.config.max_deliver != 1 else 0,
+        num_waiting=0,
+        num_pending=0,
+        ts=now,
+        cluster=None if group is None else consumer_group(consumer, stream, group),
+        pause_remaining=max((consumer.config.pause_until or 0) - now, 0),
+    )
+
+
+def consumer_group(consumer: Consumer, stream: StreamConfig, group: GroupInfo) -> GroupInfo:
+    """Return a consumer's cluster info, which lists one server for each replica that the consumer requested.
+
+    Every server that hosts the stream also stores the consumer, even if the consumer requested fewer replicas.
+    """
+    limited = group.limited_to(replicas_of(consumer.config, stream))
+    return replace(limited, group=group_name_of(consumer, stream, limited.group)) if limited.group else limited
+
+
+def group_name_of(consumer: Consumer, stream: StreamConfig, stream_group: str) -> str:
+    """Return a consumer's public group name, given the public name of its stream's group."""
+    config = consumer.config
+    return consumer_group_name(stream_group, consumer.name, replicas_of(config, stream), in_memory=config.mem_storage)

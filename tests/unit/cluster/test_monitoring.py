@@ -1,0 +1,182 @@
+"""The monitoring pages of a clustered server show what operators' tools need to judge each replica."""
+
+from __future__ import annotations
+
+import json
+from typing import Any, Final
+
+import pytest
+
+from refjs.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
+from refjs.cluster.logs import META
+from refjs.cluster.messages import GroupMessage
+from refjs.types.units import MINUTE, SECOND
+from tests.support.cluster_net import ClusterNet, cluster
+
+STREAM: Final = "/S-"
+_SECURITY: Final = SecurityConfig(
+    accounts=(
+        AccountConfig("A", users=(UserConfig("a", "a"),), jetstream=JetStreamLimits()),
+        AccountConfig("$SYS", users=(UserConfig("s", "s"),)),
+    )
+)
+_REPLICAS: Final = {"three": 3, "two": 2, "one": 1}
+
+
+@pytest.fixture
+def net() -> ClusterNet:
+    """Return a cluster with the replicated stream S, whose consumers have each received one of three messages."""
+    net = cluster(security=_SECURITY)
+    client = net.connect("n1", "a")
+    client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3})
+    for name, replicas in _REPLICAS.items():
+        config = {"durable_name": name, "ack_policy": "explicit", "num_replicas": replicas, "ack_wait": 10 * MINUTE}
+        client.api(f"CONSUMER.CREATE.S.{name}", {"stream_name": "S", "config": config})
+        client.store("s")
+        client.ask(f"$JS.API.CONSUMER.MSG.NEXT.S.{name}", b"1")
+    net.run(2 * SECOND)
+    return net
+
+
+def _page(net: ClusterNet, server: str, name: str, **query: str) -> Any:  # noqa: ANN401 - JSON
+    page = net.nodes[server].page(name, {key.replace("_", "-"): value for key, value in query.items()}, net.now)
+    assert page is not None
+    return json.loads(page.text)
+
+
+def _stream(net: ClusterNet, server: str) -> Any:  # noqa: ANN401 - JSON
+    return _page(net, server, "jsz", consumers="1", raft="1")["account_details"][0]["stream_detail"][0]
+
+
+def _servers(group: Any) -> set[str]:  # noqa: ANN401 - JSON
+    return {group["leader"], *(each["name"] for each in group.get("replicas", []))}
+
+
+@pytest.mark.req("EVT-MON-016", "CLU-INF-004")
+def test_every_replica_reports_the_stream_and_its_group(net: ClusterNet) -> None:
+    """All replicas name the group and leader that the API reports, and each lists the other replicas."""
+    group = net.connect("n1", "a").api("STREAM.INFO.S")["cluster"]
+    for server in net.names:
+        stream = _stream(net, server)
+        assert stream["stream_raft_group"] == stream["cluster"]["raft_group"] == group["raft_group"]
+        assert stream["cluster"]["leader"] == group["leader"]
+        assert ("leader_since" in stream["cluster"]) == (server == group["leader"])
+        others = {each["name"]: each for each in stream["cluster"]["replicas"]}
+        assert set(others) == set(net.names) - {server}
+        assert server == group["leader"] or others[group["leader"]]["current"]
+
+
+@pytest.mark.req("EVT-MON-016", "CLU-INF-004")
+def test_a_consumer_is_shown_on_the_servers_that_its_info_lists(net: ClusterNet) -> None:
+    """Followers show a consumer's position under the consumer's own group name, and count it as an HA asset."""
+    client = net.connect("n1", "a")
+    groups = {name: client.api(f"CONSUMER.INFO.S.{name}")["cluster"] for name in _REPLICAS}
+    assert [groups[name].get("raft_group", "")[:6] for name in _REPLICAS] == ["C-R3F-", "C-R2F-", ""]
+    for server in net.names:
+        stream, expected = _stream(net, server), [name for name in _REPLICAS if server in _servers(groups[name])]
+        assert [each["name"] for each in stream["consumer_detail"]] == expected
+        named = {each["name"]: each["raft_group"] for each in stream["consumer_raft_groups"]}
+        assert len({group[-8:] for group in named.values()}) == len(expected)
+        for consumer in stream["consumer_detail"]:
+            name = consumer["name"]
+            assert (consumer["delivered"]["stream_seq"], consumer["num_ack_pending"]) == (1, 1)
+            assert consumer["num_pending"] == (2 if server == groups[name]["leader"] else 0)
+            assert named[name] == groups[name].get("raft_group", f"C-R1F-{named[name][-8:]}")
+        totals = _page(net, server, "jsz")
+        assert totals["consumers"] == stream["state"]["consumer_count"] == len(expected)
+        assert totals["ha_assets"] == 2 + len(set(expected) - {"one"})
+
+
+@pytest.mark.req("EVT-MON-017")
+def test_raftz_lists_the_groups_of_one_account(net: ClusterNet) -> None:
+    """The system account has the meta group, and any other account has its replicated streams and consumers."""
+    leader = net.leader(STREAM)
+    stream = _stream(net, leader)
+    names = [stream["stream_raft_group"], *(each["raft_group"] for each in stream["consumer_raft_groups"][:2])]
+    groups = _page(net, leader, "raftz", acc="A")["A"]
+    assert list(groups) == sorted(names)
+    assert all(each["state"] == "LEADER" and "leader_since" in each for each in groups.values())
+    assert list(_page(net, leader, "raftz", acc="A", group=names[0])["A"]) == names[:1]
+    assert list(_page(net, leader, "raftz")["$SYS"]) == [META]
+    assert _page(net, leader, "raftz", acc="unknown") == _page(net, leader, "raftz", group="unknown") == {}
+
+
+@pytest.mark.req("EVT-MON-014")
+def test_the_meta_leader_reports_its_replicas_and_their_lag(net: ClusterNet) -> None:
+    """Only the meta leader's STATSZ lists the replicas, with the number of entries that each lacks."""
+    leader, slow = net.leader(), net.followers()[0]
+    net.loses = lambda _source, target, message: target == slow and isinstance(message, GroupMessage)
+    net.connect(leader, "a").ask("$JS.API.STREAM.CREATE.T", b'{"name":"T"}')
+    net.run(SECOND)
+    operator, shown = net.connect(leader, "s"), {}
+    for server in net.names:
+        answer = operator.request(f"$SYS.REQ.SERVER.{server}.STATSZ")
+        assert answer is not None
+        shown[server] = json.loads(answer.payload)["statsz"]["jetstream"]["meta"]
+    assert {server: meta["name"] for server, meta in shown.items() if "replicas" in meta} == {leader: "test"}
+    assert {each["name"]: each["lag"] for each in shown[leader]["replicas"] if "lag" in each} == {slow: 1}
+
+
+@pytest.mark.req("EVT-SYS-004", "EVT-SYS-005")
+def test_periodic_events_reach_a_subscriber_on_another_server(net: ClusterNet) -> None:
+    """Every server publishes its statistics, even if no system user is connected to it."""
+    net.connect("n3", "a")
+    operator = net.connect("n2", "s")
+    operator.sub("$SYS.SERVER.*.STATSZ")
+    operator.sub("$SYS.ACCOUNT.A.SERVER.CONNS")
+    for _ in range(2):
+        net.run(31 * SECOND)
+        events = {(each.subject[-5:], json.loads(each.payload)["server"]["name"]) for each in operator.messages}
+        assert events == {(b"TATSZ", "n1"), (b"TATSZ", "n2"), (b"TATSZ", "n3"), (b"CONNS", "n1"), (b"CONNS", "n3")}
+        operator.take()
+
+
+@pytest.mark.req("CLU-REC-004", "EVT-MON-007")
+def test_a_narrowed_health_check_still_checks_the_raft_groups(net: ClusterNet) -> None:
+    """A check of one account or stream fails without a quorum, and so does a check of the metadata alone."""
+    server = net.followers(STREAM)[0]
+    narrowed = [{"account": "A"}, {"account": "A", "stream": "S"}, {"account": "A", "stream": "S", "consumer": "three"}]
+    net.connect("n1", "a").api("STREAM.CREATE.T", {"name": "T", "num_replicas": 3})
+    net.loses = lambda _source, _target, message: isinstance(message, GroupMessage) and STREAM in message.group
+    net.run(20 * SECOND)
+    for query in narrowed:
+        error = _page(net, server, "healthz", **query)["error"]
+        assert error == "JetStream stream 'A > S' is not current: group node unhealthy"
+    assert _page(net, server, "healthz", account="A", stream="T") == {"status": "ok"}
+    assert _page(net, server, "healthz", js_meta_only="1") == {"status": "ok"}
+
+    net.isolate(server)
+    net.run(20 * SECOND)
+    for query in [*narrowed, {"js_meta_only": "1"}, {"account": "unknown"}]:
+        error = _page(net, server, "healthz", **query)["error"]
+        assert error == "JetStream has not established contact with a meta leader"
+    assert _page(net, server, "healthz", js_server_only="1") == {"status": "ok"}
+
+
+@pytest.mark.req("CLU-CHG-010", "ERR-10040", "ERR-10075")
+@pytest.mark.parametrize("action", ["REMOVE", "EVACUATE"])
+def test_a_consumer_leaves_a_server(net: ClusterNet, action: str) -> None:
+    """A consumer with fewer replicas than its stream moves off any of its servers and keeps its position."""
+    client = net.connect("n1", "a")
+
+    def ask(consumer: str, body: object, stream: str = "S") -> Any:  # noqa: ANN401 - JSON
+        answer = client.api(f"CONSUMER.PEER.{action}.{stream}.{consumer}", body)
+        assert answer["type"].endswith(f".consumer_{action.lower()}_peer_response")
+        return answer["error"]["err_code"] if "error" in answer else answer["success"]
+
+    for name in ("one", "two"):
+        for pick in (min, max):
+            gone = pick(_servers(client.api(f"CONSUMER.INFO.S.{name}")["cluster"]))
+            assert ask(name, {"peer": gone}) is True
+            net.run(SECOND)
+            info = client.api(f"CONSUMER.INFO.S.{name}")
+            assert len(_servers(info["cluster"]) - {gone}) == _REPLICAS[name]
+            assert info["delivered"]["stream_seq"] == 1
+            assert ask(name, {"peer": gone}) == 10040
+    peer = {"peer": "n1"}
+    assert [ask("three", peer), ask("none", peer), ask("none", peer, "none")] == [10075, 10014, 10059]
+    assert [ask("none", {}, "none"), ask("three", {"peer": 1}), ask("three", {"peer": "n9"})] == [10003, 10025, 10040]
+    net.kill(net.followers(STREAM)[0])
+    net.run(20 * SECOND)
+    client = net.connect(net.leader(STREAM), "a")
+    assert ask("two", {"peer": client.server}) == 10075
