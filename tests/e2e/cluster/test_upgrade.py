@@ -1,0 +1,242 @@
+"""Clusters of released refjs versions, from the Git history, are upgraded one server at a time (docs/upgrading.md)."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import re
+import time
+import urllib.request
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, suppress
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+import pytest
+from nats.aio.client import Client
+from nats.errors import Error
+from nats.js.errors import Error as JetStreamError
+
+from refjs.jetstream.streams.incremental import FEW
+from refjs.testing.peer import ServerProcess
+from refjs.types.profile import DEFAULT
+from tests.support.cluster_load import STREAM, TIMEOUT, Publisher, connect, create_stream, read_all, until
+from tests.support.released_refjs import MixedCluster, check_out
+
+MANY: Final = FEW + 50
+"""A number of messages that a server removes in several log entries."""
+KEPT: Final = 10
+RETAINED: Final = 256
+"""The number of compacted entries that a leader keeps. A follower that is further behind needs a snapshot."""
+_TROUBLE: Final = re.compile(r".*(Protocol violation|Traceback|CorruptData|\[FTL\]|is healed|requesting a snapshot).*")
+
+Json = Any
+
+
+async def _api(client: Client, endpoint: str, body: Json = None, *, done_if: int = 0) -> Json:
+    """Repeat an API request until it succeeds, or fails with the error code ``done_if``."""
+    payload, deadline = b"" if body is None else json.dumps(body).encode(), time.monotonic() + TIMEOUT
+    while True:
+        answer: Json = {"error": {}}
+        with suppress(Error):
+            answer = json.loads((await client.request(f"$JS.API.{endpoint}", payload, timeout=3)).data)
+        if "error" not in answer or answer["error"].get("err_code") == done_if:
+            return answer
+        assert time.monotonic() < deadline, f"{endpoint}: {answer}"
+        await asyncio.sleep(0.05)
+
+
+async def _lead(client: Client, stream: str, name: str) -> Json:
+    """Make the server ``name`` the leader of a stream, and return the stream info that it gives."""
+    deadline, wish = time.monotonic() + TIMEOUT, json.dumps({"placement": {"preferred": name}}).encode()
+    while (info := await _api(client, f"STREAM.INFO.{stream}"))["cluster"].get("leader") != name:
+        assert time.monotonic() < deadline, f"{name} does not become the leader of {stream}"
+        with suppress(Error):
+            await client.request(f"$JS.API.STREAM.LEADER.STEPDOWN.{stream}", wish, timeout=3)
+        await asyncio.sleep(0.05)
+    return info
+
+
+def _is_healthy(server: ServerProcess) -> bool:
+    try:
+        with urllib.request.urlopen(f"{server.monitor_url}/healthz", timeout=5):
+            return True
+    except OSError:
+        return False
+
+
+class Bulk:
+    """A replicated stream that is filled, purged and trimmed, with the sequences that it must hold."""
+
+    def __init__(self, client: Client, storage: str) -> None:
+        self._client = client
+        self.name = storage.upper()
+        self._config = {"name": self.name, "subjects": [f"{self.name}.*"], "storage": storage, "num_replicas": 3}
+        self._last = 0
+        self._held: list[int] = []
+
+    async def create(self) -> None:
+        await _api(self._client, f"STREAM.CREATE.{self.name}", self._config)
+
+    async def churn(self, leader: str) -> None:
+        """Let ``leader`` purge many messages by subject, and remove many others by lowering a limit."""
+        await _lead(self._client, self.name, leader)
+        for _ in range(MANY):
+            await self._client.publish(f"{self.name}.a", b"a")
+            await self._client.publish(f"{self.name}.b", b"b")
+        self._last += 2 * MANY
+        await self._store()
+        await _api(self._client, f"STREAM.PURGE.{self.name}", {"filter": f"{self.name}.a"})
+        await _api(self._client, f"STREAM.UPDATE.{self.name}", {**self._config, "max_msgs": KEPT})
+        await _api(self._client, f"STREAM.UPDATE.{self.name}", self._config)
+        self._held = [*range(self._last - 2 * KEPT + 3, self._last, 2), self._last]
+
+    async def outrun(self) -> None:
+        """Write and compact so much of the log that an absent replica can only catch up from a snapshot."""
+        for _ in range(RETAINED + 1):
+            await self._store()
+        await _api(self._client, f"STREAM.MSG.DELETE.{self.name}", {"seq": self._held.pop(0)}, done_if=10057)
+
+    async def _store(self) -> None:
+        """Store one message, which must get the next sequence."""
+        self._last += 1
+        self._held.append(self._last)
+        headers, deadline = {"Nats-Msg-Id": str(self._last)}, time.monotonic() + TIMEOUT
+        while True:
+            with suppress(Error, JetStreamError):
+                ack = await self._client.jetstream().publish(f"{self.name}.b", b"b", timeout=3, headers=headers)
+                assert ack.seq == self._last
+                return
+            assert time.monotonic() < deadline, f"{self.name} takes no message"
+            await asyncio.sleep(0.05)
+
+    async def check(self, replica: str) -> None:
+        """Assert that the replica on one server holds exactly the expected messages."""
+        await _lead(self._client, self.name, replica)
+        state = (await _api(self._client, f"STREAM.INFO.{self.name}", {"deleted_details": True}))["state"]
+        held = sorted(set(range(state["first_seq"], state["last_seq"] + 1)) - set(state.get("deleted", [])))
+        assert (held, state["messages"]) == (self._held, len(self._held)), f"{self.name} on {replica}"
+
+
+async def _consume(client: Client, received: set[int]) -> None:
+    """Acknowledge the messages of the publisher's stream, and add their sequences to ``received``."""
+    pulls = await client.jetstream().pull_subscribe_bind("W", STREAM)
+    while True:
+        try:
+            for message in await pulls.fetch(50, timeout=0.5):
+                received.add(message.metadata.sequence.stream)
+                await message.ack()
+        except (Error, JetStreamError, TimeoutError):
+            await asyncio.sleep(0.05)
+
+
+@asynccontextmanager
+async def _load(cluster: MixedCluster) -> AsyncIterator[Publisher]:
+    """Publish and consume during the block. Afterwards, every replica must have every message and every ack."""
+    urls = [server.url for server in cluster.servers.values()]
+    clients = [await connect(urls) for _ in range(2)]
+    await create_stream(clients[0])
+    config = {"durable_name": "W", "ack_policy": "explicit", "ack_wait": 10**9}
+    await _api(clients[0], f"CONSUMER.CREATE.{STREAM}.W", {"stream_name": STREAM, "config": config})
+    publisher, received = Publisher(clients[:1]), set[int]()
+    publishing, working = asyncio.create_task(publisher.run()), asyncio.create_task(_consume(clients[1], received))
+    try:
+        yield publisher
+        publisher.end()
+        await publishing
+        count, deadline = len(publisher.acked), time.monotonic() + TIMEOUT
+        assert publisher.acked == list(range(1, count + 1))
+        while (await _api(clients[0], f"CONSUMER.INFO.{STREAM}.W"))["ack_floor"]["stream_seq"] < count:
+            assert time.monotonic() < deadline, "the consumer does not finish"
+            await asyncio.sleep(0.1)
+        assert received == set(publisher.acked)
+        for name in cluster.names:
+            await _lead(clients[0], STREAM, name)
+            assert await read_all(clients[0], count) == [(seq, str(seq - 1)) for seq in publisher.acked]
+            assert (await _api(clients[0], f"CONSUMER.INFO.{STREAM}.W"))["ack_floor"]["stream_seq"] >= count
+    finally:
+        publishing.cancel()
+        working.cancel()
+        for client in clients:
+            await client.close()
+
+
+async def _replace_each(cluster: MixedCluster, steps: Sequence[tuple[str, Path | None]]) -> None:
+    """Restart servers on other versions under load. After each step, both versions lead and remove many messages."""
+    async with _load(cluster) as publisher:
+        admin = await connect([server.url for server in cluster.servers.values()])
+        streams = [Bulk(admin, "file"), Bulk(admin, "memory")]
+        for stream in streams:
+            await stream.create()
+            await stream.churn("n1")
+        for name, package in steps:
+            await asyncio.to_thread(cluster.stop, name)
+            await publisher.more()
+            for stream in streams:
+                await stream.outrun()
+            await asyncio.to_thread(cluster.start, name, package)
+            await until(partial(_is_healthy, cluster.servers[name]), f"{name} is healthy")
+            other = "n1" if name == "n3" else "n3"
+            for stream in streams:
+                await stream.check(name)
+                await stream.churn(name)
+                await stream.check(other)
+                await stream.churn(other)
+                await stream.check(name)
+            await _lead(admin, STREAM, name)
+            await publisher.more()
+        await admin.close()
+    assert [found[0] for found in _TROUBLE.finditer(cluster.log)] == []
+
+
+def _releases(cluster: MixedCluster) -> list[str]:
+    """Return the nats-server release that each running server announces, which tells refjs versions apart."""
+    return [re.findall(r"Version: +(\S+)", server.log)[0] for server in cluster.servers.values() if server.running]
+
+
+@pytest.mark.long
+def test_a_cluster_of_0_2_0_is_upgraded_under_load(tmp_path: Path) -> None:
+    """No message or ack is lost, and each version applies the purges, limits and snapshots of the other."""
+    with MixedCluster(tmp_path, check_out("0.2.0", tmp_path / "old")) as cluster:
+        assert _releases(cluster) == ["2.15.3"] * 3
+        asyncio.run(_replace_each(cluster, [(name, None) for name in cluster.names]))
+        assert _releases(cluster) == [DEFAULT.release] * 3
+
+
+@pytest.mark.slow
+def test_an_upgrade_is_rolled_back_under_load(tmp_path: Path) -> None:
+    """Version 0.2.0 opens the store of an upgraded server, and catches up from the snapshot of an upgraded leader."""
+    old = check_out("0.2.0", tmp_path / "old")
+    with MixedCluster(tmp_path, old) as cluster:
+        asyncio.run(_replace_each(cluster, [(name, package) for package in (None, old) for name in cluster.names]))
+        assert _releases(cluster) == ["2.15.3"] * 3
+
+
+@pytest.mark.long
+def test_a_server_of_0_1_0_is_refused_and_nobody_exits(tmp_path: Path) -> None:
+    """Both sides log why there is no route, the old servers keep serving, and their stores open after an upgrade."""
+    refusal = "runs a version of refjs that is too old to form a cluster"
+
+    async def scenario(cluster: MixedCluster) -> None:
+        admin = await connect([cluster.servers["n3"].url])
+        stream = Bulk(admin, "file")
+        await stream.create()
+        await stream.churn("n3")
+        cluster.stop("n1")
+        cluster.start("n1", None)
+        await until(lambda: all(refusal in each.log for each in cluster.servers.values()), "every server logs it")
+        await stream.churn("n3")
+        assert not _is_healthy(cluster.servers["n1"])
+        for name in ("n2", "n3"):
+            cluster.stop(name)
+        for name in ("n2", "n3"):
+            cluster.start(name, None)
+        await stream.check("n1")
+        await stream.churn("n1")
+        await stream.check("n2")
+        await admin.close()
+
+    with MixedCluster(tmp_path, check_out("0.1.0", tmp_path / "old")) as cluster:
+        asyncio.run(scenario(cluster))
+        assert [found[0] for found in _TROUBLE.finditer(cluster.log)] == []
