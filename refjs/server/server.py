@@ -162,7 +162,7 @@ class Server:
         self.port = self._listeners.client.port
         if self.options.cluster is not None and self.options.cluster.port:
             self._routes = self._join(self.options.cluster, sockets)
-        machine, member = self._new_machine(self._listeners.announcement(), security)
+        machine, member = self._new_machine(self._broker_options(self._listeners.announcement(), security))
         self._node = EventLoop(
             machine,
             clock=self._clock,
@@ -465,10 +465,9 @@ class Server:
         urls, ws_urls, leafnode_urls = self._elsewhere
         return replace(said, connect_urls=urls, ws_connect_urls=ws_urls, leafnode_urls=leafnode_urls)
 
-    def _new_machine(self, announcement: Announcement, security: SecurityConfig) -> tuple[Machine, Node | None]:
-        """Create the core. Return it and its cluster node, which is None for a standalone server."""
+    def _broker_options(self, announcement: Announcement, security: SecurityConfig) -> BrokerOptions:
         limits = self.options.limits
-        options = BrokerOptions(
+        return BrokerOptions(
             server_name=self.name,
             server_id=self.server_id,
             host=self.options.host,
@@ -500,6 +499,9 @@ class Server:
             websocket_security=own_security(self.options),
             cluster_name=self._routes.hello().cluster if self._routes is not None else "",
         )
+
+    def _new_machine(self, options: BrokerOptions) -> tuple[Machine, Node | None]:
+        """Create the core. Return it and its cluster node, which is None for a standalone server."""
         now, seed = self._clock.now(), int.from_bytes(os.urandom(8))
         seams: Dependencies = {"crypto": self._crypto, "outside": self._outside, "process": self._gauges}
         if self._harness is not None:
