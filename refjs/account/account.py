@@ -8,6 +8,7 @@ from typing import Final, TypeAlias, final
 from refjs.account.closed_counts import Tally
 from refjs.account.config import AccountConfig
 from refjs.account.mapping import Mappings
+from refjs.account.remote_usage import RemoteUsage
 from refjs.account.route import AccountReceivers, Route, ServiceRoute
 from refjs.account.subscription import Subscription
 from refjs.subject.grammar import DOT, has_wildcards, is_concrete
@@ -74,6 +75,7 @@ class Account:
         """The account's client connections, in order of arrival."""
         self.leafnodes: dict[ConnId, Client] = {}
         """The leaf node connections that link this account to accounts on other servers."""
+        self.remote = RemoteUsage()
         self._interest: Interest[Subscription] = Interest()
         self._all: dict[Subscription, None] = {}
         self._most = 0
@@ -122,9 +124,8 @@ class Account:
         """The traffic totals of closed client connections. ``leaf_tally`` holds the totals for closed leaf nodes."""
         self.leaf_tally = Tally()
         self.inserts = self.removes = 0
-        self.matches = 0
-        self.misses = 0
-        """The number of subject lookups that missed the route cache."""
+        self.matches = self.misses = 0
+        """The number of subject lookups, and the number of those that missed the route cache."""
 
     @property
     def tag(self) -> str:

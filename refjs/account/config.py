@@ -318,3 +318,7 @@ class SecurityConfig:
     """Whether the server identifies the user by the client certificate (PRO-AUT-005)."""
     trust: TrustConfig | None = None
     """The settings for operator mode, in which accounts and users come from JWTs instead of the configuration."""
+    allowed_algorithms: tuple[str, ...] = ()
+    """The names of the algorithms that JWTs may use. An empty tuple allows all (PRO-AUT-022)."""
+    server_tags: tuple[str, ...] = ()
+    """The server's tags, which auth callout requests include (PRO-AUT-006)."""

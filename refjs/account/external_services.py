@@ -10,9 +10,10 @@ from dataclasses import field
 from typing import Final, Protocol, final
 
 from refjs.lazy_dataclass import dataclass
-from refjs.types.units import Nanos
+from refjs.types.units import MINUTE, SECOND, Nanos
 
 NOT_SUPPORTED: Final = "operation not supported"
+LOOKUP_TIMEOUT: Final[Nanos] = 19 * SECOND // 10
 
 
 class ClaimStore(Protocol):
@@ -27,14 +28,29 @@ class ClaimStore(Protocol):
     deletes: bool
     """Whether system requests may delete stored JWTs."""
 
+    interval: Nanos
+    """How often a complete store compares its JWTs with those of other servers (PRO-AUT-021)."""
+
+    timeout: Nanos
+    """How long a writable store waits for other servers to supply a missing JWT (PRO-AUT-021)."""
+
     def load(self, account: str) -> str:
         """Return the JWT of an account, or an empty string if the account is unknown."""
 
     def save(self, account: str, token: str) -> str:
         """Store the JWT of an account. Return an error message, or an empty string on success."""
 
-    def delete(self, account: str) -> str:
-        """Delete the JWT of an account. Return an error message, or an empty string on success."""
+    def delete(self, account: str, request: str = "") -> str:
+        """Delete the JWT of an account. Return an error message, or an empty string on success.
+
+        A store that records deletions keeps the operator's signed ``request``, or the JWT if ``request`` is empty.
+        """
+
+    def deletion(self, account: str) -> str:
+        """Return the record of an account's deletion, or an empty string if there is none."""
+
+    def deleted(self) -> list[str]:
+        """Return the accounts that have a record of a deletion, in a stable order."""
 
     def accounts(self) -> list[str]:
         """Return the accounts that have a stored JWT, in a stable order."""
@@ -47,6 +63,8 @@ class MemoryClaims(ClaimStore):
     writable = False
     complete = False
     deletes = False
+    interval = MINUTE
+    timeout = LOOKUP_TIMEOUT
 
     def __init__(self, preload: tuple[tuple[str, str], ...] = ()) -> None:
         self._tokens = dict(preload)
@@ -61,8 +79,14 @@ class MemoryClaims(ClaimStore):
     def save(self, account: str, token: str) -> str:
         return NOT_SUPPORTED
 
-    def delete(self, account: str) -> str:
+    def delete(self, account: str, request: str = "") -> str:
         return NOT_SUPPORTED
+
+    def deletion(self, account: str) -> str:
+        return ""
+
+    def deleted(self) -> list[str]:
+        return []
 
     def accounts(self) -> list[str]:
         return list(self._tokens)

@@ -28,9 +28,13 @@ class Admitted:
     expires: Nanos | None = None
     """The time at which the login expires and the server closes the connection (PRO-AUT-004)."""
     claims: UserClaims | None = None
-    """The claims in the user JWT that the client presented in operator mode."""
+    """The claims in the user JWT that the client presented in operator mode, or that the auth callout returned."""
     by_callout: bool = False
     """Whether the auth callout service, rather than a configured user entry, authorized the login (PRO-AUT-006)."""
+    has_default_permissions: bool = False
+    """Whether the user JWT sets no permissions, so that the account's default permissions apply."""
+    is_bearer: bool = False
+    """Whether the client logged in with a bearer token."""
 
 
 @final
@@ -51,9 +55,9 @@ class LoginRefused:
 @final
 @dataclass(frozen=True, slots=True)
 class Undecided:
-    """A login that is waiting for a response from the auth callout service (PRO-AUT-006).
+    """A login that is waiting for the auth callout service or for its account (PRO-AUT-006, PRO-AUT-021).
 
-    The client's operations are buffered until the auth service responds.
+    The client's operations are buffered until the login is decided.
     """
 
 

@@ -7,10 +7,11 @@ resulting work, and combines each connection's output into a single write.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import replace
 from typing import TYPE_CHECKING, assert_never, final
 
+from refjs.account.account import Account
 from refjs.account.config import SecurityConfig
 from refjs.account.connection_kind import LEAF_KINDS
 from refjs.account.crypto import Crypto, NoCrypto
@@ -100,6 +101,8 @@ class Broker:
         if logs is None:
             logs = _local_logs(options, disk, keys)
         self._has_started = False
+        self.connections_changed: Callable[[Account], None] = lambda _account: None
+        """A callback that runs after a client or leaf node has joined or left an account."""
         self.engine = Engine(
             self._hooks(), options, logs, cluster_view or SingleServer(), crypto or NoCrypto(), rng, now
         )
@@ -111,6 +114,7 @@ class Broker:
         self.identities = Identities(self.engine, outside, self.jetstream)
         authenticator = self.identities.authenticator
         self.clients = Clients(self.engine, authenticator)
+        self.identities.follow_updates(self.clients)
         if options.websocket_security is not None:
             self.clients.logins.of_websockets = StaticUsers(options.websocket_security, self.engine.crypto)
         own = options.leaf.security
@@ -122,10 +126,10 @@ class Broker:
         self._info = info = ServerDescription(self.source)
         self.events = SystemEvents(self.source, info)
         self.requests = SystemRequests(self.source, info, self.events)
-        if self.identities.claimed is not None:
+        if self.identities.claimed is not None and self.identities.lookups is not None:
             from refjs.broker.monitoring.claim_requests import ClaimRequests  # noqa: PLC0415 - operator mode only
 
-            ClaimRequests(self.engine, info, self.identities.claimed)
+            ClaimRequests(self.engine, info, self.identities.claimed, self.identities.lookups)
         self._sync_timer = Timer(self._sync)
         self._sync_ticket = 0
         self._awaited_ticket = 0
@@ -148,8 +152,8 @@ class Broker:
             write_logs=self._write_logs,
             lose_disk=self._lose_disk,
             describe=lambda: self._info.next(),  # noqa: PLW0108
-            connected=lambda connection: self.events.connected(connection),  # noqa: PLW0108
-            disconnected=lambda connection: self.events.disconnected(connection),  # noqa: PLW0108
+            connected=self._connected,
+            disconnected=self._disconnected,
             decide=self._decide,
             route_id=lambda name: next((each.number for each in self.source.process.routes() if each.name == name), 0),
         )
@@ -225,6 +229,14 @@ class Broker:
             case _:
                 assert_never(event)
 
+    def _connected(self, connection: Connection) -> None:
+        self.connections_changed(connection.account)
+        self.events.connected(connection)
+
+    def _disconnected(self, connection: Connection) -> None:
+        self.connections_changed(connection.account)
+        self.events.disconnected(connection)
+
     def _decide(self, conn: ConnId, verdict: Admitted | LoginRefused) -> None:
         """Apply an auth callout result to the client or leaf node connection that is waiting for it."""
         self.clients.decide(conn, verdict)
@@ -244,10 +256,10 @@ class Broker:
 
     def _change_security(self, security: SecurityConfig) -> None:
         known, claimed = self.identities.known, self.identities.claimed
-        if claimed is not None and security.trust == self.options.security.trust:
+        if claimed is not None and security.trust is not None:
             self.options.security = security
             self.sharing.wait()
-            claimed.look_again()
+            self.identities.reload_trust(security.trust)
             self.sharing.go_on()
         elif known is not None and security.trust is None and security.callout == self.options.security.callout:
             from refjs.broker.clients.security_reload import SecurityReload  # noqa: PLC0415 - needed only on reload
@@ -257,7 +269,7 @@ class Broker:
             self.sharing.go_on()
             self.leafnodes.reconsider()
         else:
-            text = "a reload that changes operators or the auth callout is not supported by refjs"
+            text = "a reload that turns operator mode on or off or changes the auth callout is not supported by refjs"
             self.engine.log(Level.ERROR, f"Failed to reload server configuration: {text}")
 
     def _change_limits(self, limits: LimitsChanged) -> None:

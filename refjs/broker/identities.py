@@ -6,7 +6,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, final
 
-from refjs.account.config import SYSTEM
+from refjs.account.config import SYSTEM, TrustConfig
 from refjs.account.external_services import ExternalServices
 from refjs.broker.clients.authenticator import Authenticator
 from refjs.broker.clients.static_users import StaticUsers
@@ -14,7 +14,11 @@ from refjs.engine.engine import Engine
 from refjs.engine.secrets import TOKEN_SIZE
 
 if TYPE_CHECKING:
+    from refjs.broker.clients.claim_lookups import ClaimLookups
+    from refjs.broker.clients.claim_updates import ClaimUpdates
     from refjs.broker.clients.claimed_accounts import ClaimedAccounts
+    from refjs.broker.clients.clients import Clients
+    from refjs.broker.clients.operator_users import OperatorUsers
     from refjs.jetstream.api.jetstream import JetStream
 
 
@@ -26,6 +30,10 @@ class Identities:
         """Set up the configured authentication method. Raise ``ClaimsError`` if the configuration is unusable."""
         security = engine.options.security
         self.claimed: ClaimedAccounts | None = None
+        self.lookups: ClaimLookups | None = None
+        self._engine = engine
+        self._users: OperatorUsers | None = None
+        self._updates: ClaimUpdates | None = None
         self.authenticator: Authenticator
         self.known: StaticUsers | None = None
         """The configured users, or None in operator mode."""
@@ -43,6 +51,7 @@ class Identities:
             return
         from refjs.account.claims.trust import Trust
         from refjs.broker.clients.auth_callout import Callout
+        from refjs.broker.clients.claim_lookups import ClaimLookups
         from refjs.broker.clients.claimed_accounts import ClaimedAccounts
         from refjs.broker.clients.operator_users import OperatorUsers
 
@@ -50,10 +59,28 @@ class Identities:
         trust.demands(engine.profile.release)
         self.claimed = ClaimedAccounts(engine, trust, outside.claims)
         callout = Callout(engine, outside.identity, outside.zones, token)
-        self.authenticator = OperatorUsers(engine, self.claimed, security.trust, callout)
+        self.lookups = ClaimLookups(engine, self.claimed)
+        self.authenticator = self._users = OperatorUsers(engine, self.claimed, self.lookups, callout)
         _find_system_account(self.claimed, security.system_account)
         for account in jetstream.sleeping_accounts() if jetstream is not None else []:
-            self.claimed.find(account)
+            self.claimed.want(account)
+
+    def follow_updates(self, clients: Clients) -> None:
+        """In operator mode, start to apply updated account JWTs to the connections of ``clients``."""
+        if self.claimed is not None and self._users is not None:
+            from refjs.broker.clients.claim_updates import ClaimUpdates
+
+            self._updates = ClaimUpdates(self._engine, clients, self._users)
+            self.claimed.updated = self._updates.account_updated
+
+    def reload_trust(self, config: TrustConfig) -> None:
+        """Apply reloaded operator settings to all accounts and connections (PRO-AUT-020)."""
+        from refjs.account.claims.trust import Trust
+
+        assert self.claimed is not None, "the server must be in operator mode"
+        assert self._updates is not None, "``follow_updates`` must be called first"
+        self.claimed.reload(Trust(config, self._engine.crypto.signature_matches))
+        self._updates.trust_reloaded()
 
 
 def _find_system_account(accounts: ClaimedAccounts, name: str) -> None:

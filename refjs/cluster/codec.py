@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import Final, assert_never, final
 
 from refjs.cluster.messages import (
+    AccountNote,
     GroupAbandoned,
     GroupMembersFinal,
     GroupMessage,
@@ -47,6 +48,7 @@ _LEADER_REPLY: Final = 9
 _MEMBERS_FINAL: Final = 10
 _ABANDONED: Final = 11
 _HANDOVER: Final = 12
+_ACCOUNT_NOTE: Final = 13
 # The following forms require ``Capability.MESSAGE_ORIGIN``.
 _ROUTE_FROM_LEAF: Final = 20
 _ROUTE_TRACED: Final = 21
@@ -118,6 +120,8 @@ def encode(message: PeerMessage, last_target: LastTarget | None = None) -> bytes
             _write_of_servers(out, message)
         case HandoverNotice():
             _write_handover(out, message)
+        case AccountNote():
+            _write_note(out, message)
         case _:
             assert_never(message)
     return out.done()
@@ -178,6 +182,13 @@ def _write_of_servers(
             assert_never(message)
 
 
+def _write_note(out: Writer, note: AccountNote) -> None:
+    out.u64(_ACCOUNT_NOTE)
+    out.text(note.sender)
+    out.u64(note.topic)
+    out.blob(note.body)
+
+
 def _write_handover(out: Writer, notice: HandoverNotice) -> None:
     out.u64(_HANDOVER)
     out.text(notice.sender)
@@ -214,7 +225,7 @@ def parties(message: PeerMessage) -> tuple[str, str]:
             return "" if message.traced is None else message.traced.sender, message.peer
         case GroupMessage():
             return message.message.source, message.message.target
-        case InterestUpdate() | InterestHeartbeat() | InterestRequest() | InterestSnapshot():
+        case InterestUpdate() | InterestHeartbeat() | InterestRequest() | InterestSnapshot() | AccountNote():
             return message.sender, ""
         case ServerStatus() | LeaderQuery() | LeaderReply() | GroupMembersFinal() | GroupAbandoned() | HandoverNotice():
             return message.sender, ""
@@ -269,6 +280,8 @@ def _read_of_interest(tag: int, reader: Reader) -> PeerMessage:
 
 
 def _read_of_servers(tag: int, reader: Reader) -> PeerMessage:
+    if tag == _ACCOUNT_NOTE:
+        return AccountNote(ServerId(reader.text()), reader.u64(), reader.blob())
     if tag not in (_STATUS, _LEADER_QUERY, _LEADER_REPLY, _MEMBERS_FINAL, _ABANDONED):
         raise CorruptData(f"unknown cluster message tag {tag}")
     sender = ServerId(reader.text())

@@ -220,6 +220,18 @@ class HandoverNotice:
         self.scope = scope or HandoverScope("", [], [])
 
 
+@final
+class AccountNote:
+    """Account state that servers share. The module of ``cluster.accounts`` that owns ``topic`` encodes ``body``."""
+
+    __slots__ = ("body", "sender", "topic")
+
+    def __init__(self, sender: ServerId, topic: int, body: bytes) -> None:
+        self.sender = sender
+        self.topic = topic
+        self.body = body
+
+
 PeerMessage: TypeAlias = (
     RouteTo
     | GroupMessage
@@ -232,5 +244,6 @@ PeerMessage: TypeAlias = (
     | LeaderReply
     | GroupMembersFinal
     | GroupAbandoned
+    | AccountNote
     | HandoverNotice
 )

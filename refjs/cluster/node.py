@@ -14,6 +14,7 @@ from refjs.account.crypto import Crypto
 from refjs.account.external_services import ExternalServices
 from refjs.broker.broker import Broker
 from refjs.broker.monitoring.pages import Answer
+from refjs.cluster.accounts.shared_accounts import SharedAccounts
 from refjs.cluster.cluster_view import GroupedClusterView
 from refjs.cluster.events import (
     ClusterBootstrapped,
@@ -36,6 +37,7 @@ from refjs.cluster.leader_queries import LeaderQueries
 from refjs.cluster.logs import META, ClusterLogs
 from refjs.cluster.membership_change import Stage, reshape
 from refjs.cluster.messages import (
+    AccountNote,
     GroupAbandoned,
     GroupMembersFinal,
     GroupMessage,
@@ -130,6 +132,7 @@ class Node:
         accounts = self.broker.accounts.by_name
         self._interest = ClusterInterest(cluster.me, rng.next64(), others, accounts, self._outgoing, now)
         self.broker.accounts.watchers.append(self._interest)
+        self._accounts = SharedAccounts(self.broker, self._roster, self._outgoing)
         self._handovers = Handovers(
             self.broker,
             self._logs,
@@ -165,12 +168,15 @@ class Node:
             self._logs.timers.fire_due(now)
         is_status_due = now >= self._roster.send_at
         if is_status_due:
+            self._accounts.tick(now)
             self._look_after(now)
         effects: list[NodeEffect] = []
         self._finish_turn(effects, now)
         flushed = self.broker.flush()
         if flushed:
             effects += flushed
+        if self._accounts.usage.changed:
+            self._accounts.usage.send_changes()
         if self._interest.has_changed or now >= self._interest.heartbeat_at:
             self._interest.send_updates(now)
         if is_status_due:
@@ -255,6 +261,7 @@ class Node:
             case PeerFound():
                 self._interest.found(event.peer, event.capabilities)  # the snapshot must precede all other messages
                 self._roster.found(event.peer, event.capabilities)
+                self._accounts.lost(event.peer)  # the server may have restarted, so its next status starts afresh
             case PeerLost():
                 self._lose(event.peer, now)
             case ClusterBootstrapped():
@@ -298,8 +305,12 @@ class Node:
                 tracing.receive(self.broker.engine, account, message, message.traced)
         elif isinstance(message, (InterestUpdate, InterestHeartbeat, InterestRequest, InterestSnapshot)):
             self._interest.receive(message, now)
+            self._accounts.load_advertised(message)
         elif isinstance(message, ServerStatus):
             self._roster.receive(message, now)
+            self._accounts.heard(message.sender)
+        elif isinstance(message, AccountNote):
+            self._accounts.receive(message)
         elif isinstance(message, (LeaderQuery, LeaderReply)):
             self._leader_queries.receive(message, now)
         elif isinstance(message, HandoverNotice):
@@ -321,6 +332,7 @@ class Node:
         """Stop routing to an unreachable server, and trigger elections in the groups that it led."""
         self._roster.lost(peer)
         self._interest.lost(peer)
+        self._accounts.lost(peer)
         for group in self._logs.groups.values():
             group.raft.lose(peer, now)
             group.touch()
@@ -388,6 +400,7 @@ class Node:
         led_before = group.led_since
         self._logs.followed(group)
         if group.name == META:
+            self._accounts.load_stream_owners()
             self._membership_manager.note_members(group)
             self._cluster_view.announce_removals()
             self._log_leader(group.raft.leader)

@@ -25,10 +25,15 @@ def user_of(connection: Connection) -> str:
 
 
 def claims_of(connection: Connection) -> tuple[str, str]:
-    """Return the connection's user JWT and the JWT's issuer key, or two empty strings outside operator mode."""
+    """Return the connection's user JWT and the JWT's issuer key, or two empty strings if it has no JWT.
+
+    The JWT that an auth callout returned is not shown. Outside operator mode, the account stands in for its issuer.
+    """
     admitted = connection.admitted
     if admitted is None or admitted.claims is None:
         return "", ""
+    if admitted.by_callout:
+        return "", admitted.claims.claims.issuer if connection.account.config.token else admitted.account
     return connection.options.jwt, admitted.claims.claims.issuer
 
 

@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import Final, final
 
-from refjs.engine.client_info import client_type, user_of
+from refjs.engine.client_info import claims_of, client_type, tags_of, user_of
 from refjs.engine.connection import Connection
+from refjs.engine.options import BrokerOptions
 from refjs.types.json_members import Members
 from refjs.types.message import Client
 from refjs.wire import headers
@@ -20,10 +21,10 @@ class RequestInfo:
 
     __slots__ = ("_connection", "_importer", "_includes_server", "_server", "_shared", "account")
 
-    def __init__(self, origin: Client | None, importer: str, server: str, *, share: bool) -> None:
+    def __init__(self, origin: Client | None, importer: str, server: BrokerOptions, *, share: bool) -> None:
         """Describe a request as it enters its first service import.
 
-        ``importer`` is the requesting account, and ``server`` is the name of this server. ``origin`` is None if the
+        ``importer`` is the requesting account, and ``server`` describes this server. ``origin`` is None if the
         request did not come from a client.
         """
         self._connection = origin if isinstance(origin, Connection) else None
@@ -72,14 +73,21 @@ class RequestInfo:
             members.some_text("ver", who.options.version)
         members.some_number("rtt", self.rtt)
         if self._includes_server:
-            members.text("server", self._server)
+            members.text("server", self._server.server_name)
+            members.some_text("cluster", self._server.cluster_name)
         if who is not None:
+            jwt, issuer_key = claims_of(who)
+            members.some_text("jwt", jwt)
+            members.some_text("issuer_key", issuer_key)
+            if jwt and who.admitted is not None and who.admitted.claims is not None:
+                members.some_text("name_tag", who.admitted.claims.claims.name)
+            members.some_texts("tags", tags_of(who))
             members.text("kind", "Client" if client_type(who.kind) else "Leafnode")
             members.some_text("client_type", client_type(who.kind))
         return members.done()
 
 
-def client_json(connection: Connection, server: str) -> str:
+def client_json(connection: Connection, server: BrokerOptions) -> str:
     """Return the full details of a client of ``server`` as JSON."""
     return RequestInfo(connection, connection.account.name, server, share=True).json()
 

@@ -46,6 +46,8 @@ class AccountQuota:
         self._kept = kept
         self._configs = configs
         self._server = server
+        self.limits_bytes = False
+        """Whether the account has a limit on the bytes that it stores."""
         self.bounds_bytes = False
         """Whether a byte limit must be checked before each message is stored."""
         self.is_watched = True
@@ -67,10 +69,10 @@ class AccountQuota:
     def refresh(self) -> None:
         """Reload the limits from the account's configuration."""
         self._tiers = dict(self._account.config.jetstream_tiers)
-        bounded = any(
+        self.limits_bytes = any(
             max(each.max_memory, each.max_storage) > NO_LIMIT for each in self._tiers.values() or [self._limits]
         )
-        self.bounds_bytes = bounded or self._server.bounds_bytes
+        self.bounds_bytes = self.limits_bytes or self._server.bounds_bytes
         self.is_watched = self.bounds_bytes or self._server.is_bounded
 
     # -- streams --------------------------------------------------------------------------------------------------
@@ -112,12 +114,16 @@ class AccountQuota:
         limit = _bytes(self._limits_of(config.num_replicas), config.storage)
         peers = self._of_tier(config, streams)
         others = [each for name, each in peers.items() if name != config.name and each.storage is config.storage]
-        reserved = sum(max(each.max_bytes, 0) for each in others)
-        wanted = config.max_bytes if config.max_bytes > 0 else 1
+        reserved = sum(max(each.max_bytes, 0) * self._copies(each) for each in others)
+        wanted = config.max_bytes * self._copies(config) if config.max_bytes > 0 else 1
         if limit == NO_LIMIT or reserved + wanted <= limit:
             return self._server.check_reserved(self, config)
         in_memory = config.storage is StorageKind.MEMORY
         return table.MEMORY_RESOURCES_EXCEEDED if in_memory else table.STORAGE_RESOURCES_EXCEEDED
+
+    def _copies(self, config: StreamConfig) -> int:
+        """Return how many replicas of a stream count toward the account's limit. With tiered limits, only one does."""
+        return 1 if self._tiers else max(config.num_replicas, 1)
 
     def _of_tier(self, config: StreamConfig, streams: dict[str, StreamConfig]) -> dict[str, StreamConfig]:
         """Return the streams that are in the same limits tier as a stream with the configuration ``config``."""
@@ -141,18 +147,27 @@ class AccountQuota:
     def exceeded_by(self, config: StreamConfig, size: int) -> bool:
         """Return whether storing ``size`` more bytes in a stream would exceed the account's limit (STR-ACC-002).
 
-        The bytes of every replica count toward an account-wide storage limit. If the account has separate limits for
-        each replica count, only one replica of each stream counts toward the limit.
+        A stream that this server does not host counts with the size that its servers last reported (CLU-ACC-003).
         """
         limit = _bytes(self._limits_of(config.num_replicas), config.storage)
         if limit == NO_LIMIT:
             return False
-        alike = [stream for stream in self._kept() if stream.store.storage is config.storage]
-        if self._tiers:
-            used = size + sum(each.store.bytes for each in alike if each.config.num_replicas == config.num_replicas)
-        else:
-            used = size * config.num_replicas + sum(each.store.bytes * each.config.num_replicas for each in alike)
+        used = size * self._copies(config)
+        remote = self._account.remote.stream_bytes
+        hosted: set[str] = set()
+        for stream in self._kept():
+            used += stream.store.bytes * self._weight(stream.config, config)
+            if remote:
+                hosted.add(stream.config.name)
+        for name, stored in remote.items():
+            if name not in hosted and name in self._configs:
+                used += stored * self._weight(self._configs[name], config)
         return used > limit
+
+    def _weight(self, other: StreamConfig, config: StreamConfig) -> int:
+        """Return how often a byte of the stream ``other`` counts toward the limit that applies to ``config``."""
+        is_other_tier = bool(self._tiers) and other.num_replicas != config.num_replicas
+        return 0 if is_other_tier or other.storage is not config.storage else self._copies(other)
 
     def is_due(self, size: int) -> bool:
         """Return whether the storage limits must be checked before storing a message body of ``size`` bytes."""

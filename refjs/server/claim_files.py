@@ -13,8 +13,9 @@ import time
 from pathlib import Path
 from typing import Final, final
 
+from refjs.account.claims.jwt import issued_at
 from refjs.account.claims.nkey import Role, is_public
-from refjs.account.external_services import NOT_SUPPORTED
+from refjs.account.external_services import LOOKUP_TIMEOUT, NOT_SUPPORTED
 from refjs.server.machine.syncs import sync_descriptor
 from refjs.server.options import ResolverConfig, ResolverKind
 from refjs.types.saved_text import as_utf8
@@ -22,7 +23,7 @@ from refjs.types.units import SECOND
 
 FULL: Final = "jwt store is full"
 _SUFFIX: Final = ".jwt"
-_DELETED: Final = ".deleted"
+_DELETED: Final = ".jwt.deleted"
 _DECORATED: Final = re.compile(r"^-{3,}[^\n]*\n\s*([\w.-]+)\s*\n-{3,}", re.MULTILINE)
 _LIMIT: Final = 1_000
 _TTL: Final = 3600 * SECOND
@@ -50,15 +51,29 @@ class ClaimFiles:
 
     def __init__(self, config: ResolverConfig) -> None:
         self.complete = config.kind is ResolverKind.FULL
-        self.deletes = config.allow_delete
-        self._hard = config.hard_delete
+        self.deletes = config.allow_delete or not self.complete
+        self.interval = config.interval
+        self.timeout = config.timeout or LOOKUP_TIMEOUT
+        self._hard = config.hard_delete or not self.complete
         self._limit = config.limit or _LIMIT
         self._ttl = config.ttl or (0 if self.complete else _TTL)
         self._directory = Path(config.directory).resolve()
         self._directory.mkdir(parents=True, exist_ok=True)
-        for account, token in config.preload:
-            if not self._path(account).exists():
-                self._write(account, token)
+        self._preloaded = dict(config.preload)
+        self.preload(config.preload)
+
+    def preload(self, tokens: tuple[tuple[str, str], ...]) -> None:
+        """Store each configured JWT that is newer than the account's stored JWT and than its deletion (PRO-AUT-019).
+
+        If a reload has changed a JWT, it also replaces a stored JWT from the same second. Raise ``OSError`` if a file
+        cannot be written.
+        """
+        before, self._preloaded = self._preloaded, dict(tokens)
+        for account, token in tokens:
+            issued, stored = issued_at(token), issued_at(self.load(account))
+            is_newer = issued > stored or (issued == stored and before.get(account) != token)
+            if is_newer and issued > issued_at(self.deletion(account)) and is_public(account, Role.ACCOUNT):
+                self._write(self._path(account), token)
 
     @property
     def directory(self) -> Path:
@@ -69,9 +84,11 @@ class ClaimFiles:
         """Return the JWT of an account, or an empty string if the JWT is missing or its TTL has expired."""
         if not is_public(account, Role.ACCOUNT):
             return ""
-        self._forget_old()
+        path = self._path(account)
         try:
-            return token_in(self._path(account))
+            if self._ttl and path.stat().st_mtime < time.time() - self._ttl / SECOND:
+                path.unlink()
+            return token_in(path)
         except OSError:
             return ""
 
@@ -83,15 +100,15 @@ class ClaimFiles:
         elif not known and len(self.accounts()) >= self._limit:
             return FULL
         try:
-            self._write(account, token)
+            self._write(self._path(account), token)
         except OSError as error:
             return str(error)
         return ""
 
-    def delete(self, account: str) -> str:
-        """Delete the JWT file of an account, or rename the file if hard deletion is disabled.
+    def delete(self, account: str, request: str = "") -> str:
+        """Delete the JWT file of an account. Return an error message, or an empty string on success.
 
-        Return an error message, or an empty string on success.
+        Unless hard deletion is enabled, ``<account>.jwt.deleted`` keeps ``request``, or the JWT if there is no request.
         """
         if not self.deletes:
             return NOT_SUPPORTED
@@ -99,26 +116,43 @@ class ClaimFiles:
         try:
             if self._hard:
                 path.unlink()
+            elif request:
+                if request != self.deletion(account):
+                    self._write(self._path(account, _DELETED), request)
+                path.unlink()
             else:
-                path.rename(path.with_name(path.name + _DELETED))
+                path.replace(self._path(account, _DELETED))
         except FileNotFoundError:
             return ""  # Deleting a missing JWT succeeds [observed 2.15.1].
         except OSError as error:
             return str(error)
         return ""
 
+    def deletion(self, account: str) -> str:
+        """Return the record of an account's deletion, or an empty string if there is none."""
+        try:
+            return token_in(self._path(account, _DELETED)) if is_public(account, Role.ACCOUNT) else ""
+        except OSError:
+            return ""
+
+    def deleted(self) -> list[str]:
+        """Return the sorted public keys of the accounts that have a record of a deletion."""
+        return self._names(_DELETED)
+
     def accounts(self) -> list[str]:
         """Return the sorted public keys of the accounts that have a stored JWT."""
         self._forget_old()
-        names = [path.name.removesuffix(_SUFFIX) for path in self._directory.glob(f"*{_SUFFIX}")]
+        return self._names(_SUFFIX)
+
+    def _names(self, suffix: str) -> list[str]:
+        names = [path.name.removesuffix(suffix) for path in self._directory.glob(f"*{suffix}")]
         return sorted(name for name in names if is_public(name, Role.ACCOUNT))
 
-    def _path(self, account: str) -> Path:
-        return self._directory / f"{account}{_SUFFIX}"
+    def _path(self, account: str, suffix: str = _SUFFIX) -> Path:
+        return self._directory / f"{account}{suffix}"
 
-    def _write(self, account: str, token: str) -> None:
+    def _write(self, path: Path, token: str) -> None:
         """Replace a JWT file atomically, so that readers never see a partial JWT."""
-        path = self._path(account)
         new = path.with_suffix(".new")
         with new.open("w", encoding="utf-8") as file:
             file.write(token)

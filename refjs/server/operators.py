@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+import time
 from dataclasses import replace
 from datetime import UTC, datetime
 from typing import Final
 
 from refjs.account.claims.account_errors import faults
 from refjs.account.claims.claim_fields import ClaimsError
-from refjs.account.claims.claim_token import OperatorClaims, read_account, read_user
-from refjs.account.claims.jwt import Verify
+from refjs.account.claims.claim_token import OperatorClaims, read_account, read_operator, read_user
+from refjs.account.claims.jwt import Verify, is_algorithm_allowed, read_token
 from refjs.account.claims.nkey import Role, is_public
-from refjs.account.claims.trust import Trust
+from refjs.account.claims.trust import Trust, out_of_force
 from refjs.account.config import SYSTEM, SecurityConfig, TrustConfig
 from refjs.account.external_services import ClaimStore, MemoryClaims
 from refjs.server.claim_files import ClaimFiles
@@ -19,6 +20,7 @@ from refjs.server.listen import StartError
 from refjs.server.log.logs import Log
 from refjs.server.options import ResolverConfig, ResolverKind, ServerOptions
 from refjs.types.log_line import Level
+from refjs.types.profile import DEFAULT
 
 _FILES: Final = (ResolverKind.FULL, ResolverKind.CACHE)
 _NO_SYSTEM: Final = (
@@ -47,7 +49,10 @@ def trusting(options: ServerOptions, verify: Verify) -> SecurityConfig:
     )
     _refuse_contradictions(security, resolver)
     try:
+        for token in config.operators:
+            _check_operator(read_operator(token, verify), security)
         trust = Trust(config, verify)
+        trust.demands(DEFAULT.release)
         if config.default_sentinel and not read_user(config.default_sentinel, verify).limits.bearer:
             raise StartError("default sentinel must be a bearer token")
     except ClaimsError as error:
@@ -60,6 +65,73 @@ def trusting(options: ServerOptions, verify: Verify) -> SecurityConfig:
     if system != SYSTEM and not is_public(system, Role.ACCOUNT):
         raise StartError("error resolving system account: will only fetch valid account keys")
     return replace(security, trust=config, system_account=system)
+
+
+def _check_operator(operator: OperatorClaims, security: SecurityConfig) -> None:
+    """Raise ``StartError`` if an operator JWT is invalid or contradicts the configuration (PRO-AUT-018)."""
+    claims = operator.claims
+    if not is_algorithm_allowed(claims, security.allowed_algorithms):
+        raise StartError(f'operator {claims.subject} uses disallowed JWT algorithm "{claims.algorithm}"')
+    wrong = [
+        f"{key} is not an operator public key" for key in operator.signing_keys if not is_public(key, Role.OPERATOR)
+    ]
+    fault = wrong[0] if wrong else out_of_force(claims, time.time_ns())
+    if fault:
+        raise StartError(f"operator {claims.subject} is not valid: {fault}")
+    if security.system_account != SYSTEM and operator.system_account not in ("", security.system_account):
+        raise StartError("system_account in config and operator JWT must be identical")
+
+
+def why_not_reloadable(old: ResolverConfig, new: ResolverConfig) -> str:
+    """Return why a reload cannot replace the trusted operators, or an empty string if it can (PRO-AUT-020)."""
+    if old.trusted_keys != new.trusted_keys:
+        return "TrustedKeys"
+    if len(old.operators) != len(new.operators):
+        return "TrustedOperators: operator count changed"
+    after = {each.claims.subject: each for each in map(_parsed, new.operators)}
+    for before in map(_parsed, old.operators):
+        subject = before.claims.subject
+        if subject not in after:
+            return f'TrustedOperators: operator subject change from "{subject}" requires a server restart'
+        if before.system_account != after[subject].system_account:
+            return f'TrustedOperators: system_account changed for operator "{subject}"'
+    return ""
+
+
+def _parsed(token: str) -> OperatorClaims:
+    return read_operator(token, _verified)
+
+
+def _verified(_key: bytes, _message: bytes, _signature: bytes) -> bool:
+    """Accept a signature that the configuration parser has already verified."""
+    return True
+
+
+def reload_store(store: ClaimStore, options: ServerOptions, security: SecurityConfig, log: Log) -> None:
+    """Give a running server's JWT store the preloaded JWTs of a new configuration."""
+    tokens = trusted_preload(options.resolver, security, log)
+    if isinstance(store, MemoryClaims):
+        store.replace(tokens)
+    elif isinstance(store, ClaimFiles):
+        try:
+            store.preload(tokens)
+        except OSError as error:
+            log.write(Level.ERROR, f"Could not store a preloaded account: {error}")
+
+
+def trusted_preload(resolver: ResolverConfig, security: SecurityConfig, log: Log) -> tuple[tuple[str, str], ...]:
+    """Return the preloaded JWTs that a trusted operator has signed, and log a warning for each of the others."""
+    if security.trust is None:
+        return resolver.preload
+    trust = Trust(security.trust, _verified)
+    kept: list[tuple[str, str]] = []
+    for account, token in resolver.preload:
+        issuer = read_token(token, _verified).issuer
+        if trust.trusts(issuer) or account == security.system_account:  # The system account gets its own error.
+            kept.append((account, token))
+        else:
+            log.write(Level.WARN, f'Skipping preloaded account [{account}]: issuer "{issuer}" is not trusted')
+    return tuple(kept)
 
 
 def _refuse_contradictions(security: SecurityConfig, resolver: ResolverConfig) -> None:

@@ -11,6 +11,7 @@ from refjs.account.config import SYSTEM, AccountConfig, CalloutConfig, UserConfi
 from refjs.server.conf.values import ConfigError
 from refjs.server.links import leafnode_reload
 from refjs.server.log.go_text import go_flag, go_seconds
+from refjs.server.operators import why_not_reloadable
 from refjs.server.options import CIPHER_NAMES, ClusterConfig, JetStreamConfig, ServerOptions, TlsConfig
 from refjs.server.settings.unsupported import warning
 from refjs.types.sizes import friendly_size
@@ -138,6 +139,7 @@ def changes(old: ServerOptions, new: ServerOptions) -> list[str]:
         lines.append(f"Reloaded: tls timeout = {go_seconds(after.timeout)}")
     if _without_timeout(old.tls) != _without_timeout(new.tls):
         lines.append(f"Reloaded: tls = {'enabled' if new.tls is not None else 'disabled'}")
+    lines += _trust(old, new)
     if old.tags != new.tags:
         lines.append("Reloaded: tags")
     if old.metadata != new.metadata:
@@ -172,6 +174,16 @@ def _known_users(old: tuple[UserConfig, ...], new: tuple[UserConfig, ...]) -> tu
 
 def _known(old: T, new: T) -> T:
     return old if old == new else new
+
+
+def _trust(old: ServerOptions, new: ServerOptions) -> Iterator[str]:
+    """Yield the log lines for changes to the settings that decide which JWTs are accepted."""
+    if old.security.allowed_algorithms != new.security.allowed_algorithms:
+        yield f"Reloaded: allowed_algorithms = [{' '.join(new.security.allowed_algorithms)}]"
+    if old.resolver.default_sentinel != new.resolver.default_sentinel:
+        yield f"Reloaded: default_sentinel = {_hidden(new.resolver.default_sentinel)}"
+    if old.resolver.operators != new.resolver.operators:
+        yield "Reloaded: trusted operators"
 
 
 def _not_served(old: ServerOptions, new: ServerOptions) -> list[str]:
@@ -270,8 +282,8 @@ def _refusals(old: ServerOptions, new: ServerOptions) -> Iterator[str]:
         new.resolver.directory,
     ):
         yield "config reload not supported for moving to or from an account resolver"
-    if (old.resolver.operators, old.resolver.trusted_keys) != (new.resolver.operators, new.resolver.trusted_keys):
-        yield f"{_UNSUPPORTED} TrustedOperators"
+    if reason := why_not_reloadable(old.resolver, new.resolver):
+        yield f"{_UNSUPPORTED} {reason}"
 
 
 def _jetstream(old: ServerOptions, new: ServerOptions) -> Iterator[str]:

@@ -245,11 +245,10 @@ class Server:
             _set_placement(node.cluster, options)
         if self._routes is not None and options.cluster is not None:
             self._routes.reload(options.cluster, *self._reached(options.cluster))
-        # If an auth callout is configured, every reload disconnects the users that the callout authenticated.
-        everybody = options.security.callout is not None
-        if everybody or (before.security, before.resolver) != (options.security, options.resolver):
-            if isinstance(self._outside.claims, MemoryClaims):
-                self._outside.claims.replace(options.resolver.preload)
+        # In operator mode, every reload rereads the JWTs. With an auth callout, the server's tags also matter.
+        is_always_due = options.resolver.in_use or options.security.callout is not None
+        if is_always_due or before.security != options.security:
+            operators.reload_store(self._outside.claims, options, security, self.log)
             node.turn(SecurityChanged(security))
         reported = (before.client_advertise, before.tls, before.allow_non_tls)
         if reported != (options.client_advertise, options.tls, options.allow_non_tls):
@@ -406,17 +405,19 @@ class Server:
         claims: ClaimStore = MemoryClaims()
         if resolver.in_use:
             operators.greet(security, resolver.preload, self._crypto.signature_matches, self.log)
+            resolver = replace(resolver, preload=operators.trusted_preload(resolver, security, self.log))
             claims = operators.claim_store(resolver, self.log, security.system_account)
         self._outside = ExternalServices(claims, self._keys, KnownZones())
         return security
 
     def _secured(self, options: ServerOptions) -> SecurityConfig:
-        """Return the security configuration with any trusted operators added.
+        """Return the security configuration with the server's tags and any trusted operators added.
 
         Raise ``StartError`` if the operator settings are invalid.
         """
         in_use = options.resolver.in_use
-        return operators.trusting(options, self._crypto.signature_matches) if in_use else options.security
+        security = operators.trusting(options, self._crypto.signature_matches) if in_use else options.security
+        return replace(security, server_tags=options.tags) if options.tags else security
 
     def _reached(self, config: ClusterConfig) -> tuple[tuple[str, ...], tuple[str, ...]]:
         """Return this server's TCP and WebSocket addresses, which its peers should advertise to clients."""

@@ -20,6 +20,8 @@ class Capability(Enum):
     """Interest and routed messages that name the leaf cluster they came from, and traced routed messages."""
     HANDOVER = "handover"
     """The frames with which servers pause their clients while a leader steps down (``cluster.handover``)."""
+    ACCOUNT_STATE = "account-state"
+    """The frame with which servers share account JWTs and usage (``cluster.accounts``)."""
 
 
 Capabilities: TypeAlias = frozenset[Capability]

@@ -89,6 +89,8 @@ class Profile:
     """An update cannot remove the filter of a work queue consumer while another consumer exists (STR-RET-002)."""
     exhausts_on_timeout: bool
     """A message reaches ``max_deliver`` when its last ack wait ends, without a further pull request (CON-ACK-013)."""
+    reports_reserved_replicas: bool
+    """Account info counts the reserved bytes of every replica, unless the account has tiers (CLU-ACC-003)."""
     strict_jwts: bool
     """The server refuses outdated, deleted and untrusted account JWTs, and an expired operator JWT (CFG-TOP-008)."""
 
@@ -181,6 +183,7 @@ def profile(release: str) -> Profile:
         chooses_flow_heartbeat=version >= (2, 15, 4),
         threshold_from_request=version >= (2, 15, 4),
         keeps_work_queue_filter=version >= (2, 15, 4),
+        reports_reserved_replicas=version >= (2, 15, 4),
         strict_jwts=version >= (2, 15, 4),
         exhausts_on_timeout=version >= (2, 15, 4),
     )

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import Final, assert_never, final
 
 from refjs.cluster.messages import (
+    AccountNote,
     GroupAbandoned,
     GroupMembersFinal,
     GroupMessage,
@@ -71,6 +72,7 @@ def of_peer(message: PeerMessage) -> Frame:
             | GroupMembersFinal()
             | GroupAbandoned()
             | HandoverNotice()
+            | AccountNote()
         ):
             return Frame("gossip", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", type(message).__name__).lower())
         case _:

@@ -45,6 +45,7 @@ class Request:
     """
     options: str
     tls: str
+    tags: tuple[str, ...] = ()
 
     def sign(self, sign: Sign) -> str:
         """Return the request as a JWT signed by the server."""
@@ -59,6 +60,7 @@ class Request:
         server.text("id", self.server_id)
         server.some_text("version", self.release)
         server.some_text("cluster", self.cluster)
+        server.some_texts("tags", list(self.tags))
         server.some_text("xkey", self.xkey)
         body = Members()
         body.raw("server_id", server.done())

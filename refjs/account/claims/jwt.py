@@ -26,7 +26,7 @@ Verify: TypeAlias = Callable[[bytes, bytes, bytes], bool]
 Sign: TypeAlias = Callable[[bytes], bytes]
 """A function that returns the 64-byte signature of a message."""
 
-_ALGORITHMS: Final = ("ed25519-nkey", "ed25519")
+ALGORITHMS: Final = ("ed25519-nkey", "ed25519")
 """The accepted algorithm names. Version 1 JWTs normally use ``ed25519``, but either name is valid in any JWT."""
 VERSION: Final = 2
 _HEADER: Final = b'{"typ":"JWT","alg":"ed25519-nkey"}'
@@ -40,6 +40,7 @@ class Claims:
     """The claims common to all JWTs. Timestamps are in seconds since the Unix epoch, or 0 if unset."""
 
     __slots__ = (
+        "algorithm",
         "audience",
         "body",
         "expires",
@@ -65,6 +66,8 @@ class Claims:
         """The JWT's ``nats`` object, which holds the claims specific to the token type."""
         self.kind = self.body.text("type")
         self.tags = self.body.texts("tags")
+        self.algorithm = ""
+        """The lower-case name of the algorithm in the JWT's header."""
         self.token = ""
         """The encoded JWT, set after its signature has been verified."""
 
@@ -81,7 +84,7 @@ def read_token(text: str, verify: Verify) -> Claims:
     header = read_object(decode_part(parts[0]))
     if header.text("typ").upper() != "JWT":
         raise ClaimsError(f'not supported type "{header.text("typ")}"')
-    if header.text("alg").lower() not in _ALGORITHMS:
+    if header.text("alg").lower() not in ALGORITHMS:
         raise ClaimsError(f'unexpected "{header.text("alg")}" algorithm')
     fields = read_object(decode_part(parts[1]))
     version = 1 if is_first_version(fields) else fields.object("nats").number("version")
@@ -91,8 +94,28 @@ def read_token(text: str, verify: Verify) -> Claims:
     signed = parts[1] if version == 1 else text[: text.rindex(".")]
     if not _is_signed(claims.issuer, signed, decode_part(parts[2]), verify):
         raise ClaimsError(f"claim failed V{max(version, 1)} signature verification")
-    claims.token = text
+    claims.token, claims.algorithm = text, header.text("alg").lower()
     return claims
+
+
+def issued_at(token: str) -> int:
+    """Return the issue time of a stored JWT without verifying it, or -1 if ``token`` is empty or malformed."""
+    parts = token.split(".")
+    try:
+        return read_object(decode_part(parts[1])).number("iat") if len(parts) == _PARTS else -1
+    except ClaimsError:
+        return -1
+
+
+def check_algorithm(claims: Claims, allowed: tuple[str, ...]) -> None:
+    """Raise ``ClaimsError`` if the ``allowed_algorithms`` setting excludes a JWT (PRO-AUT-022)."""
+    if not is_algorithm_allowed(claims, allowed):
+        raise ClaimsError(f'jwt: algorithm not allowed: "{claims.algorithm}"')
+
+
+def is_algorithm_allowed(claims: Claims, allowed: tuple[str, ...]) -> bool:
+    """Return whether ``allowed`` permits a JWT. Listing no algorithm, or the older name ``ed25519``, permits all."""
+    return not allowed or "ed25519" in allowed or claims.algorithm in allowed
 
 
 def payload_of(token: str) -> str:

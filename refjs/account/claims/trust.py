@@ -58,6 +58,11 @@ class Trust:
         """Return whether ``issuer`` may sign account JWTs."""
         return issuer in self._keys
 
+    def expired(self, issuer: str, now: Nanos) -> Claims | None:
+        """Return the claims of the operator that owns the key ``issuer`` if they have expired (PRO-AUT-020)."""
+        owners = [each.claims for each in self.operators if issuer in (each.claims.subject, *each.signing_keys)]
+        return owners[0] if owners and all(0 < each.expires < now // SECOND for each in owners) else None
+
     def accepts(self, account: str, claims: AccountClaims, now: Nanos) -> bool:
         """Return whether ``claims`` belong to ``account``, are signed by a trusted key and are currently valid."""
         made = claims.claims

@@ -13,10 +13,10 @@ from refjs.account.claims.callout_claims import Request, describe_tls, read_resp
 from refjs.account.claims.claim_fields import ClaimsError
 from refjs.account.claims.claim_token import UserClaims, UserLimits, read_user
 from refjs.account.claims.claimed_config import NOTHING
-from refjs.account.claims.jwt import Claims
+from refjs.account.claims.jwt import Claims, check_algorithm
 from refjs.account.claims.nkey import KEY_SIZE, Role, encode_public
 from refjs.account.claims.user_errors import user_faults
-from refjs.account.config import CALLOUT_ANSWERS, CALLOUT_REQUESTS
+from refjs.account.config import CALLOUT_ANSWERS, CALLOUT_REQUESTS, Permissions
 from refjs.account.connection_kind import LEAF_KINDS, ConnectionKind, is_kind_claimed
 from refjs.account.external_services import Identity, TimeZones
 from refjs.account.login_expiry import end_of_leave, is_outside
@@ -96,10 +96,13 @@ class Callout(Worker):
         return Undecided()
 
     def _listen(self, account: Account) -> None:
-        """Subscribe to callout responses in ``account``, unless the subscription already exists."""
+        """Subscribe to callout responses in ``account``, unless the subscription already exists.
+
+        The subscription is advertised, because the service may be connected to another server.
+        """
         known = self._heard.get(account.name)
         if known is None:
-            self._heard[account.name] = Subscription(self._inbox + b"*", sink=self._hear, local=True)
+            self._heard[account.name] = Subscription(self._inbox + b"*", sink=self._hear)
             account.subscribe(self._heard[account.name])
 
     def _request(self, question: _Question, options: ConnectOptions, timeout: Nanos, shown: Claims | None) -> bytes:
@@ -111,6 +114,7 @@ class Callout(Worker):
             server_id=self._identity.public,
             release=server.profile.release,
             cluster=server.cluster_name,
+            tags=server.security.server_tags,
             xkey=self._identity.xkey if question.callout_authority.xkey else "",
             account=question.callout_authority.issuer,
             user_nkey=question.user_nkey,
@@ -135,12 +139,20 @@ class Callout(Worker):
     def work(self) -> None:
         answers, self._answers = self._answers, []
         for question, body in answers:
-            verdict: Admitted | LoginRefused = LoginRefused()
-            try:
-                verdict = self._check_response(question, body)
-            except ClaimsError as error:
-                self._engine.log(Level.WARN, str(error))
-            self._engine.hooks.decide(question.connection.id, verdict)
+            self._decide(question, body, has_waited=False)
+
+    def _decide(self, question: _Question, body: bytes, *, has_waited: bool) -> None:
+        """Apply a response, after waiting once for the assigned account to be loaded."""
+        verdict: Admitted | LoginRefused = LoginRefused()
+        try:
+            user = self._check_response(question, body)
+            authority = question.callout_authority
+            if not has_waited and not authority.prepare(user, lambda: self._decide(question, body, has_waited=True)):
+                return
+            verdict = self._admit(question, user)
+        except ClaimsError as error:
+            self._engine.log(Level.WARN, str(error))
+        self._engine.hooks.decide(question.connection.id, verdict)
 
     def give_up(self, reply: Subject) -> None:
         """Reject a client whose auth callout request has timed out."""
@@ -149,8 +161,8 @@ class Callout(Worker):
         self._engine.log(Level.DEBUG, f'Authorization callout response not received in time on account "{name}"')
         self._engine.hooks.decide(question.connection.id, LoginRefused())
 
-    def _check_response(self, question: _Question, body: bytes) -> Admitted:
-        """Validate a callout response and return the granted login. Raise ``ClaimsError`` to reject the client."""
+    def _check_response(self, question: _Question, body: bytes) -> UserClaims:
+        """Validate a callout response and return its user JWT. Raise ``ClaimsError`` to reject the client."""
         callout_authority = question.callout_authority
         name = callout_authority.account.name
         if not body:
@@ -161,6 +173,8 @@ class Callout(Worker):
             raise ClaimsError(f'Error decrypting auth callout response on account "{name}": {reason}')
         verify = self._engine.crypto.signature_matches
         response = read_response(opened.decode("utf-8", "replace"), verify)
+        allowed = self._engine.options.security.allowed_algorithms
+        check_algorithm(response.claims, allowed)
         if response.claims.subject != question.user_nkey:
             raise ClaimsError("Auth callout violation: auth callout response is not for expected user")
         if response.claims.audience != self._identity.public:
@@ -169,7 +183,9 @@ class Callout(Worker):
             raise ClaimsError("Auth callout signing key is unknown")
         if response.error:
             raise ClaimsError(f"Auth callout service returned an error: {response.error}")
-        return self._admit(question, read_user(response.token, verify))
+        user = read_user(response.token, verify)
+        check_algorithm(user.claims, allowed)
+        return user
 
     def _admit(self, question: _Question, user: UserClaims) -> Admitted:
         """Return a successful login result that is built from the user JWT issued by the auth service.
@@ -186,10 +202,8 @@ class Callout(Worker):
         assignment = question.callout_authority.assign(user)
         self._check_circumstances(question.connection, assignment.limits, name)
         permissions = assignment.default if assignment.limits.permissions == NOTHING else assignment.limits.permissions
-        # Deny access to the auth callout subjects, because callout requests contain other clients' passwords.
         if assignment.account == name:
-            secret = (CALLOUT_REQUESTS, CALLOUT_ANSWERS)
-            permissions = (permissions or NOTHING).without(publish=secret, subscribe=secret)
+            permissions = without_callout_subjects(permissions)
         return Admitted(
             assignment.account,
             user.claims.name or user.claims.subject,
@@ -197,7 +211,9 @@ class Callout(Worker):
             max_payload=assignment.limits.max_payload,
             max_subscriptions=assignment.limits.max_subscriptions,
             expires=end_of_leave(user, assignment.limits, self.zones, now),
+            claims=user,
             by_callout=True,
+            has_default_permissions=assignment.limits.permissions == NOTHING,
         )
 
     def _check_circumstances(self, connection: Connection, limits: UserLimits, name: str) -> None:
@@ -228,6 +244,12 @@ class _ResponseTimeout:
 
     def on_timeout(self, now: Nanos) -> None:
         self._callout.give_up(self._reply)
+
+
+def without_callout_subjects(permissions: Permissions | None) -> Permissions:
+    """Deny access to the auth callout subjects, because callout requests contain other clients' passwords."""
+    secret = (CALLOUT_REQUESTS, CALLOUT_ANSWERS)
+    return (permissions or NOTHING).without(publish=secret, subscribe=secret)
 
 
 def _describe_client(connection: Connection, options: ConnectOptions, shown: Claims | None) -> str:

@@ -6,15 +6,19 @@ The rules for an auth callout service come from either the server configuration 
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
+from collections.abc import Callable
 from typing import final
 
 from refjs.account.account import Account
 from refjs.account.claims.claim_fields import ClaimsError
 from refjs.account.claims.claim_token import AccountClaims, UserClaims, UserLimits
 from refjs.account.claims.claimed_config import limits_of
+from refjs.account.claims.trust import out_of_force
 from refjs.account.config import GLOBAL, CalloutConfig, Permissions
-from refjs.broker.clients.claimed_accounts import ClaimedAccounts
+from refjs.broker.clients.claim_lookups import ClaimLookups
+from refjs.broker.clients.claimed_accounts import MISSING, ClaimedAccounts, has_expired_operator
 from refjs.engine.accounts import Accounts
+from refjs.engine.engine import Engine
 from refjs.lazy_dataclass import dataclass
 
 
@@ -49,6 +53,10 @@ class CalloutAuthority(ABC):
         """Return whether ``key`` may sign responses for the auth service."""
 
     @abstractmethod
+    def prepare(self, user: UserClaims, resume: Callable[[], None]) -> bool:
+        """Load the user's account, and return whether ``assign`` can be called now. If not, ``resume`` runs later."""
+
+    @abstractmethod
     def assign(self, user: UserClaims) -> UserAssignment:
         """Return the account and limits that the auth service has assigned to a user.
 
@@ -75,6 +83,9 @@ class ConfiguredAuthority(CalloutAuthority):
     def may_sign(self, key: str) -> bool:
         return key == self.issuer
 
+    def prepare(self, user: UserClaims, resume: Callable[[], None]) -> bool:
+        return True
+
     def assign(self, user: UserClaims) -> UserAssignment:
         name, wanted, got = self.account.name, user.claims.audience, user.claims.issuer
         if got != self.issuer:
@@ -94,24 +105,38 @@ class ClaimedAuthority(CalloutAuthority):
     The auth service may assign users to its own account or to any account in the JWT's ``allowed_accounts`` list.
     """
 
-    def __init__(self, claims: AccountClaims, claimed: ClaimedAccounts, accounts: Accounts) -> None:
-        account = accounts.get(claims.claims.subject)
+    def __init__(self, claims: AccountClaims, claimed: ClaimedAccounts, lookups: ClaimLookups, engine: Engine) -> None:
+        account = engine.accounts.get(claims.claims.subject)
         assert account is not None, "an account must be registered once its claims are loaded"
         self.account = account
         self.issuer = claims.claims.subject
         self.xkey = claims.callout.xkey
-        self._claims = claims
         self._claimed = claimed
+        self._lookups = lookups
+        self._engine = engine
+
+    def _claims(self) -> AccountClaims:
+        """Return the callout account's current claims, which may have changed while the request was pending."""
+        claims = self._claimed.known(self.issuer)
+        if claims is None:
+            raise _nowhere(self.issuer, self.issuer, MISSING)
+        return claims
 
     def may_sign(self, key: str) -> bool:
-        return self._claims.may_sign(key)
+        return self._claims().may_sign(key)
+
+    def prepare(self, user: UserClaims, resume: Callable[[], None]) -> bool:
+        _permit(user.account, self._claims().callout.allowed_accounts, self.account.name)
+        return self._lookups.prepare(user.account, resume)
 
     def assign(self, user: UserClaims) -> UserAssignment:
         name, wanted = self.account.name, user.account
-        _permit(wanted, self._claims.callout.allowed_accounts, name)
+        _permit(wanted, self._claims().callout.allowed_accounts, name)
         found = self._claimed.find(wanted)
         if isinstance(found, str):
             raise _nowhere(wanted, name, found)
+        if out_of_force(found.claims, self._engine.now) or has_expired_operator(self._engine, self._claimed, found):
+            raise _nowhere(wanted, name, "account expired")
         return UserAssignment(wanted, limits_of(user, found), found.default_permissions)
 
 

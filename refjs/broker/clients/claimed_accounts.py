@@ -1,11 +1,13 @@
 """Operator-mode accounts, which are loaded on demand from JWTs signed by a trusted operator (PRO-AUT-004).
 
-This module contains all rules for accepting account JWTs. When an account JWT changes or expires, this module also
-closes the connections that are no longer authorized.
+This module contains the rules for accepting account JWTs, and closes the connections of an account that expires or is
+deleted. ``claim_ledger`` decides which JWT the store keeps, ``claim_lookups`` fetches JWTs from other servers, and
+``claim_updates`` applies a new JWT to open connections.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from dataclasses import replace
 from typing import Final, final
 
@@ -15,20 +17,21 @@ from refjs.account.claims.activation import activated, activations_end
 from refjs.account.claims.claim_fields import ClaimsError
 from refjs.account.claims.claim_token import AccountClaims, read_account, unclaimed_account
 from refjs.account.claims.claimed_config import account_config
+from refjs.account.claims.jwt import Claims, check_algorithm, is_algorithm_allowed, issued_at, read_token
 from refjs.account.claims.trust import Trust, out_of_force
 from refjs.account.config import AccountConfig, ServiceImport, StreamImport
 from refjs.account.external_services import ClaimStore
 from refjs.account.login_expiry import end_of_claims
 from refjs.account.verdict import VIOLATION
-from refjs.broker.clients.connection_limit import close_too_many
-from refjs.engine.connection import Connection
+from refjs.broker.clients.claim_ledger import ClaimLedger, ClaimRecord, deletable
+from refjs.broker.clients.connection_limit import connections_of
 from refjs.engine.engine import Engine
 from refjs.engine.timers import Timer
 from refjs.types.log_line import Level
-from refjs.types.units import Nanos
+from refjs.types.time_text import format_time
+from refjs.types.units import SECOND, Nanos
 
 EXPIRED: Final = "Account Authentication Expired"
-REVOKED: Final = "User Authentication Revoked"
 MISSING: Final = "account missing"
 INVALID: Final = "account validation failed"
 
@@ -40,8 +43,15 @@ class ClaimedAccounts:
     def __init__(self, engine: Engine, trust: Trust, store: ClaimStore) -> None:
         self.trust = trust
         self.store = store
+        self.ledger = ClaimLedger(engine, store)
+        self.fetch: Callable[[str], None] = lambda _name: None
+        """A callback that asks other servers for the JWT of an account."""
+        self.updated: Callable[[Account, AccountClaims, AccountClaims], None] = lambda _account, _before, _claims: None
+        """A callback that receives an account with its previous and its new claims."""
         self._engine = engine
         self._claims: dict[str, AccountClaims] = {}
+        self._wanted: dict[str, None] = {}
+        """The accounts that are not loaded but must be loaded as soon as a valid JWT is stored."""
         self._timers: dict[str, Timer] = {}
         self._renewals: dict[str, Timer] = {}
         """Per-account timers that recheck the imports when an activation token expires."""
@@ -99,32 +109,111 @@ class ClaimedAccounts:
         self._take(name, found)
         return ""
 
-    def look_again(self) -> None:
-        """Refresh every loaded account from the JWT store, and disconnect the clients of deleted accounts."""
+    def want(self, name: str) -> None:
+        """Load an account that another server uses or that has streams. If its JWT is missing, load it on arrival."""
+        if name not in self._claims and name not in self._wanted:
+            self._wanted[name] = None
+            if self.find(name) == MISSING:
+                self.fetch(name)
+
+    def keeps(self, name: str) -> bool:
+        """Return whether the store should hold the JWT of ``name``. A cache holds only the accounts that it needs."""
+        return self.store.complete or name in self._claims or name in self._wanted or name in self._importers
+
+    def with_exporters(self, name: str) -> list[str]:
+        """Return ``name`` and all accounts from which that account imports, directly or indirectly."""
+        names, seen = [name], {name}
+        for each in names:
+            claims = self._claims.get(each)
+            for exporter in [] if claims is None else _exporters(claims):
+                if exporter not in seen:
+                    seen.add(exporter)
+                    names.append(exporter)
+        return names
+
+    def merge(self, record: ClaimRecord, *, is_wanted: bool = False) -> bool:
+        """Apply another server's record if it is authentic and newer than this server's. Return whether it was."""
+        name = record.account
+        stored = self.store.load(name)
+        if not record.token or record.token == stored or not (stored or is_wanted or self.keeps(name)):
+            return False
+        if record.is_deletion:
+            return self._merge_deletion(record)
+        try:
+            claims = self.read(record.token).claims
+        except ClaimsError:
+            return False
+        if claims.subject != name or not self.trust.trusts(claims.issuer):
+            return False
+        is_new = self.ledger.merge(claims, record.received)
+        if is_new:
+            self.saved(name, record.token)
+        return is_new
+
+    def _merge_deletion(self, record: ClaimRecord) -> bool:
+        name = record.account
+        if record.token == self.store.deletion(name) and not self.store.load(name):
+            return False
+        try:
+            request = read_token(record.token, self._engine.crypto.signature_matches)
+            is_listed = name in deletable(request, self.trust, self.store, self._engine.accounts.system.name)
+        except ClaimsError:
+            return False
+        is_deleted = is_listed and self.ledger.merge_deletion(name, request, record.received)
+        if is_deleted:
+            self.forget(name)
+        return is_deleted
+
+    def reload(self, trust: Trust) -> None:
+        """Refresh the accounts from the store, and unload those that are gone or no longer trusted (PRO-AUT-020)."""
+        self.trust = trust
         for name in list(self._claims):
-            token = self.store.load(name)
-            if token and token != self._claims[name].claims.token:
-                self.update(name, token)
-            elif not token and name != self._engine.accounts.system.name:
+            token, known = self.store.load(name), self._claims[name].claims
+            if token and token != known.token:
+                is_stale = self._engine.profile.strict_jwts and issued_at(token) < known.issued_at
+                if is_stale and self._is_trusted(known):
+                    text = f'Reloaded: keeping newer claims for account "{name}"; preload in config is stale'
+                    self._engine.log(Level.INFO, text)
+                else:
+                    self.update(name, token)
+            is_cache = self.store.writable and not self.store.complete  # A cache drops JWTs that are still in use.
+            is_gone = not token and not is_cache and name != self._engine.accounts.system.name
+            if is_gone or (name != self._temporary and not self._is_trusted(self._claims[name].claims)):
                 self.forget(name, VIOLATION)
+        for name in [*self._wanted, *self._importers]:
+            if name not in self._claims:
+                self.find(name)
+
+    def _is_trusted(self, claims: Claims) -> bool:
+        allowed = self._engine.options.security.allowed_algorithms
+        return self.trust.trusts(claims.issuer) and is_algorithm_allowed(claims, allowed)
 
     def forget(self, name: str, text: str = EXPIRED) -> None:
         """Unload an account and close its connections with the error ``text`` (EVT-REQ-006).
 
-        An unloaded account can be loaded from the JWT store again later.
+        The account loses its imports, exports and JetStream. Its streams stay on disk, and are served again if the
+        account gets a new JWT.
         """
         if self._claims.pop(name, None) is None:
             return
         self._set_timer(name, None)
+        self._wanted[name] = None
         account = self._engine.accounts.get(name)
         if account is not None:
             self._close_all(account, text)
+            self._engine.accounts.put(AccountConfig(name, nkey=name, name_tag=account.config.name_tag))
 
     # -- applying claims ----------------------------------------------------------------------------------------
 
+    def read(self, token: str) -> AccountClaims:
+        """Parse an account JWT. Raise ``ClaimsError`` if it is malformed or forged, or uses a forbidden algorithm."""
+        claims = read_account(token, self._engine.crypto.signature_matches)
+        check_algorithm(claims.claims, self._engine.options.security.allowed_algorithms)
+        return claims
+
     def _read(self, name: str, token: str) -> AccountClaims | None:
         try:
-            claims = read_account(token, self._engine.crypto.signature_matches)
+            claims = self.read(token)
         except ClaimsError:
             return None
         verify = self._engine.crypto.signature_matches
@@ -134,6 +223,7 @@ class ClaimedAccounts:
         """Apply ``claims`` to the account and to its existing connections."""
         before = self._claims.get(name)
         self._claims[name] = claims
+        self._wanted.pop(name, None)
         if name == self._temporary and claims.claims.token:
             self._temporary = ""
         self._engine.log(Level.DEBUG, f"Updating account claims: {name}/{claims.claims.name}")
@@ -146,9 +236,7 @@ class ClaimedAccounts:
             self._importers.setdefault(exporter, {})[name] = None
         account = self.put(name)
         if before is not None:
-            for connection in self._everybody(account):
-                self._look_again(connection, before, claims)
-            close_too_many(self._engine, account)
+            self.updated(account, before, claims)
         for importer in list(self._importers.get(name, {})):
             if importer != name and importer in self._claims:
                 self.put(importer)
@@ -175,20 +263,8 @@ class ClaimedAccounts:
         """
         if name in self._claims:
             self.update(name, token)
-        elif name in self._importers:
+        elif name in self._importers or name in self._wanted:
             self.find(name)
-
-    def _look_again(self, connection: Connection, before: AccountClaims, claims: AccountClaims) -> None:
-        """Close a connection if its user was revoked, or if the key that signed the user JWT was removed or changed."""
-        user = connection.admitted.claims if connection.admitted is not None else None
-        if user is None:
-            return
-        signer = user.claims.issuer
-        if claims.revokes(user.claims.subject, user.claims.issued_at):
-            self._close(connection, REVOKED)
-        elif not claims.may_sign(signer) or before.signing_keys.get(signer) != claims.signing_keys.get(signer):
-            self._engine.router.dirty.append(connection)
-            connection.closing = "Authentication Failure"
 
     def _with_imports(self, config: AccountConfig) -> AccountConfig:
         """Return a copy of an account configuration without the imports that are not authorized.
@@ -218,6 +294,8 @@ class ClaimedAccounts:
         kind = "service" if isinstance(wanted, ServiceImport) else "stream"
         exporter = self.find(wanted.account)
         if isinstance(exporter, str):
+            if exporter == MISSING:
+                self.fetch(wanted.account)
             return f"Can't locate account [{wanted.account}] for import of [{wanted.subject}] {kind} (err={exporter})"
         if activated(importer.name, exporter, wanted, self._engine.crypto.signature_matches, self._engine.now):
             return ""
@@ -239,22 +317,11 @@ class ClaimedAccounts:
         if account is not None:
             self._close_all(account, EXPIRED)
 
-    def _connections(self, account: Account) -> list[Connection]:
-        return [self._engine.router.connections[conn] for conn in account.connections]
-
-    def _everybody(self, account: Account) -> list[Connection]:
-        """Return the account's client and leaf node connections."""
-        leafnodes = [leaf for leaf in account.leafnodes.values() if isinstance(leaf, Connection)]
-        return self._connections(account) + leafnodes
-
     def _close_all(self, account: Account, text: str) -> None:
-        for connection in self._everybody(account):
-            self._close(connection, text)
-
-    def _close(self, connection: Connection, text: str) -> None:
-        if not connection.closing:
-            self._engine.router.dirty.append(connection)
-            connection.fail(text)
+        for connection in connections_of(self._engine, account):
+            if not connection.closing:
+                self._engine.router.dirty.append(connection)
+                connection.fail(text)
 
 
 @final
@@ -280,6 +347,16 @@ class _Renewal:
     def on_timeout(self, now: Nanos) -> None:
         if self._accounts.known(self._name) is not None:
             self._accounts.put(self._name)
+
+
+def has_expired_operator(engine: Engine, accounts: ClaimedAccounts, account: AccountClaims) -> bool:
+    """Return whether the JWT of the operator that signed an account has expired, and log an error if so."""
+    operator = accounts.trust.expired(account.claims.issuer, engine.now) if engine.profile.strict_jwts else None
+    if operator is not None:
+        when = format_time(operator.expires * SECOND)
+        text = f'Trusted operator "{operator.subject}" JWT expired at {when}; reload a renewed operator JWT to recover'
+        engine.log_rate_limited(Level.ERROR, text)
+    return operator is not None
 
 
 def _exporters(claims: AccountClaims) -> list[str]:

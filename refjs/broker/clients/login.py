@@ -163,7 +163,7 @@ class Logins:
             case LoginRefused():
                 self._refuse(connection, options, verdict)
             case Undecided():
-                self._forget_timer(connection)  # The auth callout has its own timeout.
+                self._forget_timer(connection)  # The auth callout and account lookups have their own timeouts.
                 self._hold(connection, options)
             case Hashed():
                 self._check(connection, options, verdict)
@@ -202,7 +202,7 @@ class Logins:
         if account is None:
             self._refuse(connection, options, LoginRefused())
             return
-        others = len(account.connections) - (connection.id in account.connections)
+        others = len(account.connections) - (connection.id in account.connections) + account.remote.clients
         if NO_LIMIT < account.config.limits.max_connections <= others:
             self._close_with_error(connection, TOO_MANY)
             return

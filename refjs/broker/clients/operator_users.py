@@ -11,6 +11,7 @@ from typing import final
 from refjs.account.claims.claim_fields import ClaimsError
 from refjs.account.claims.claim_token import AccountClaims, UserClaims, UserLimits, read_user
 from refjs.account.claims.claimed_config import NOTHING, limits_of
+from refjs.account.claims.jwt import check_algorithm
 from refjs.account.claims.nkey import NkeyError, decode_public
 from refjs.account.claims.signature import decode_signature
 from refjs.account.claims.trust import out_of_force
@@ -19,11 +20,12 @@ from refjs.account.config import TrustConfig
 from refjs.account.connection_kind import is_kind_claimed
 from refjs.account.login_expiry import end_of_leave, is_outside
 from refjs.account.networks import is_inside
-from refjs.account.verdict import Admitted, LoginRefused, Verdict
+from refjs.account.verdict import Admitted, LoginRefused, Undecided, Verdict
 from refjs.broker.clients.auth_callout import Callout
 from refjs.broker.clients.authenticator import Authenticator
 from refjs.broker.clients.callout_authority import ClaimedAuthority
-from refjs.broker.clients.claimed_accounts import ClaimedAccounts
+from refjs.broker.clients.claim_lookups import ClaimLookups
+from refjs.broker.clients.claimed_accounts import ClaimedAccounts, has_expired_operator
 from refjs.engine.connection import Connection
 from refjs.engine.engine import Engine
 from refjs.types.log_line import Level
@@ -34,20 +36,25 @@ from refjs.wire.connect import ConnectOptions
 class OperatorUsers(Authenticator):
     """Authenticates clients by their user JWTs."""
 
-    def __init__(self, engine: Engine, accounts: ClaimedAccounts, config: TrustConfig, callout: Callout) -> None:
+    def __init__(self, engine: Engine, accounts: ClaimedAccounts, lookups: ClaimLookups, callout: Callout) -> None:
         self.required = self.announced = self.nonce = True
         self._engine = engine
         self._accounts = accounts
         self._callout = callout
         self._zones = callout.zones
-        self._sentinel = config.default_sentinel
-        self._pinned = config.pinned_accounts
+        self._lookups = lookups
+
+    @property
+    def _config(self) -> TrustConfig:
+        config = self._engine.options.security.trust
+        assert config is not None, "a server cannot leave operator mode while it runs"
+        return config
 
     def anonymous(self) -> bool:
         return False
 
     def decide(self, connection: Connection, options: ConnectOptions) -> Verdict:
-        options.jwt = options.jwt or self._sentinel
+        options.jwt = options.jwt or self._config.default_sentinel
         try:
             user = read_user(options.jwt, self._engine.crypto.signature_matches)
         except ClaimsError:
@@ -55,9 +62,38 @@ class OperatorUsers(Authenticator):
         fault = self._fault_of_claims(user)
         if fault:
             return self._refuse(connection, fault)
+        if self._lookups.prepare(user.account, lambda: self._resume(connection, options, user)):
+            return self._decide(connection, options, user)
+        return Undecided()
+
+    def why_excluded(self, user: UserClaims) -> str:
+        """Return why the server's configuration excludes a user, or an empty string if it does not."""
+        try:
+            check_algorithm(user.claims, self._engine.options.security.allowed_algorithms)
+        except ClaimsError as error:
+            return f"User JWT not valid: {error}"
+        pinned = self._config.pinned_accounts
+        if pinned and user.account not in pinned and user.account != self._engine.accounts.system.name:
+            return f"Account {user.account} not listed as operator pinned account"
+        return ""
+
+    def _resume(self, connection: Connection, options: ConnectOptions, user: UserClaims) -> None:
+        """Decide a login that has waited for its account."""
+        if connection.closing or connection.stopped:
+            return
+        fault = self._fault_of_claims(user)  # A reload may have changed the result.
+        verdict = self._refuse(connection, fault) if fault else self._decide(connection, options, user)
+        if not isinstance(verdict, Undecided):
+            self._engine.hooks.decide(connection.id, verdict)
+
+    def _decide(
+        self, connection: Connection, options: ConnectOptions, user: UserClaims
+    ) -> Admitted | LoginRefused | Undecided:
         account = self._accounts.find(user.account)
         if isinstance(account, str):
             return self._refuse(connection, f"Account JWT lookup error: {account}")
+        if has_expired_operator(self._engine, self._accounts, account):
+            return LoginRefused()
         try:
             limits = limits_of(user, account)
         except ClaimsError as error:
@@ -71,7 +107,7 @@ class OperatorUsers(Authenticator):
         if fault:
             return self._refuse(connection, fault, Level.ERROR)
         if account.callout.auth_users and user.claims.subject not in account.callout.auth_users:
-            callout_authority = ClaimedAuthority(account, self._accounts, self._engine.accounts)
+            callout_authority = ClaimedAuthority(account, self._accounts, self._lookups, self._engine)
             return self._callout.ask(connection, options, callout_authority, user.claims)
         return self._admit(user, account, limits)
 
@@ -85,9 +121,7 @@ class OperatorUsers(Authenticator):
         faults = user_faults(user, self._zones, self._engine.now)
         if faults:
             return f"User JWT no longer valid: &{{Issues:[{' '.join(faults)}]}}"
-        if self._pinned and user.account not in self._pinned and user.account != self._engine.accounts.system.name:
-            return f"Account {user.account} not listed as operator pinned account"
-        return ""
+        return self.why_excluded(user)
 
     def _fault_of_account(self, user: UserClaims, account: AccountClaims, limits: UserLimits) -> str:
         if out_of_force(account.claims, self._engine.now):
@@ -133,4 +167,6 @@ class OperatorUsers(Authenticator):
             max_subscriptions=limits.max_subscriptions,
             expires=end_of_leave(user, limits, self._zones, self._engine.now),
             claims=user,
+            has_default_permissions=permissions == NOTHING,
+            is_bearer=limits.bearer,
         )

@@ -11,18 +11,17 @@ from dataclasses import replace
 from typing import Final, final
 
 from refjs.account.account import Account
-from refjs.account.config import NO_LIMIT, SecurityConfig
-from refjs.account.permissions import SubjectLists
+from refjs.account.config import SecurityConfig
 from refjs.account.verdict import Admitted, LoginRefused, Undecided
 from refjs.broker.clients.connection_limit import close_too_many
 from refjs.broker.clients.login import Logins
+from refjs.broker.clients.regrants import Regrants
 from refjs.broker.clients.static_users import StaticUsers, resolved
 from refjs.broker.clients.subscription_review import SubscriptionReviews
 from refjs.engine.accounts import configured_accounts
 from refjs.engine.connection import Connection
 from refjs.engine.engine import Engine
 
-_MAX_SUBSCRIPTIONS: Final = "maximum subscriptions exceeded"
 _REVOKED: Final = "Credentials Revoked"
 
 
@@ -33,20 +32,19 @@ class SecurityReload:
     def __init__(self, engine: Engine, logins: Logins, reviews: SubscriptionReviews, users: StaticUsers) -> None:
         self._engine = engine
         self._logins = logins
-        self._reviews = reviews
+        self._regrants = Regrants(engine, logins, reviews)
         self._users = users
         self._kept: set[str] = set()
         """The names of the accounts that exist after the reload."""
         self._limited: dict[str, Account] = {}
         """The accounts whose limits have changed."""
-        self._regranted: dict[str, Account] = {}
-        """The accounts in which at least one client's permissions have changed."""
-        self._lists: dict[str, SubjectLists] = {}
-        """The compiled permission lists of each user, shared by all of that user's connections."""
+        self._keeps_guests = True
+        """Whether the settings that the auth callout service bases its decisions on are unchanged."""
 
     def apply(self, security: SecurityConfig) -> None:
         """Apply ``security``, and remove the accounts that the new configuration does not define."""
         engine = self._engine
+        self._keeps_guests = _callout_inputs(engine.options.security) == _callout_inputs(security)
         self._put_accounts(security)
         self._users.reload(security)
         self._reload_websockets(security)
@@ -59,9 +57,7 @@ class SecurityReload:
             if connection.responder is not None:
                 connection.responder.forget_replies()
         self._refuse_outdated_logins()
-        for account in self._regranted.values():
-            self._forget_routes_to(account)
-        self._reviews.go_on()
+        self._regrants.finish()
         # Also enforce the connection limit of the default account, which holds the unauthenticated clients.
         for account in [engine.accounts.default, *limited.values()]:
             close_too_many(engine, account)
@@ -98,14 +94,6 @@ class SecurityReload:
                 router.dirty.append(connection)
                 self._logins.refuse_unauthenticated(connection)
 
-    def _forget_routes_to(self, account: Account) -> None:
-        """Clear the route caches of ``account`` and of all accounts from which it imports streams."""
-        account.forget_routes()
-        for item in account.config.stream_imports:
-            exporter = self._engine.accounts.get(item.account)
-            if exporter is not None:
-                exporter.forget_routes()
-
     def _look_again(self, connection: Connection) -> None:
         self._engine.router.dirty.append(connection)
         admitted = connection.admitted
@@ -121,39 +109,25 @@ class SecurityReload:
         else:
             verdict = self._users.still(admitted.user) or self._decide(connection)
             if isinstance(verdict, Admitted) and verdict.account == admitted.account:
-                self._follow(connection, admitted, verdict)
+                self._regrants.apply(connection, admitted, verdict)
             elif isinstance(verdict, Admitted):
                 connection.closing = _REVOKED
             else:
                 self._logins.refuse_unauthenticated(connection)
 
-    def _follow(self, connection: Connection, before: Admitted, now: Admitted) -> None:
-        """Apply a user's new permissions and limits to a connection."""
-        permissions, rights = now.permissions, connection.rights
-        if permissions is before.permissions:
-            connection.admitted = now
-            self._logins.limit_again(connection)
-        else:
-            if permissions is not None and now.user not in self._lists:
-                self._lists[now.user] = SubjectLists(permissions)
-            self._logins.grant(connection, now, self._lists.get(now.user))
-            self._reviews.begin(connection, now.user, rights)
-            self._regranted[now.account] = connection.account
-        if NO_LIMIT < connection.max_subscriptions < len(connection.subs):
-            # Remove the forbidden subscriptions first, so that they do not count toward the subscription limit.
-            self._reviews.finish(connection.id)
-        if NO_LIMIT < connection.max_subscriptions < len(connection.subs):
-            self._engine.log_client_error(connection, _MAX_SUBSCRIPTIONS)
-            connection.fail(_MAX_SUBSCRIPTIONS)
-
     def _keep_guest(self, connection: Connection, account: str) -> None:
         """Close a connection that was accepted by auth callout if the reload invalidates its login (CFG-RLD-005).
 
-        The connection stays open only if its account still exists and the configured users' credentials are unchanged.
+        The connection stays open only if its account still exists, and if the configured users' credentials, the
+        server's tags and the allowed algorithms are unchanged.
         """
-        is_kept = account in self._kept and self._users.same_logins
+        is_kept = account in self._kept and self._users.same_logins and self._keeps_guests
         if not is_kept:
             connection.closing = _REVOKED
 
     def _decide(self, connection: Connection) -> Admitted | LoginRefused | Undecided:
         return resolved(self._users.decide(connection, connection.options), self._engine.crypto)
+
+
+def _callout_inputs(security: SecurityConfig) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    return security.server_tags, security.allowed_algorithms

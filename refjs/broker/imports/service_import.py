@@ -65,7 +65,7 @@ class ServiceImportRoute(ServiceRoute):
             return False
         before = self._engine.router.requester
         if before is None:
-            info = RequestInfo(message.origin, self._importer.name, self._engine.options.server_name, share=self._share)
+            info = RequestInfo(message.origin, self._importer.name, self._engine.options, share=self._share)
         else:
             info = before.through(self._importer.name, share=self._share)
         if self._exporter is self._engine.accounts.system:
@@ -101,7 +101,7 @@ class ServiceImportRoute(ServiceRoute):
     def _send(self, request: Message, trace_destination: bytes = b"") -> bool:
         info = self._engine.router.requester
         assert info is not None, "the requester must be set while a request is forwarded"
-        requester = RequestInfo(request.origin, info.account, self._engine.options.server_name, share=self._share)
+        requester = RequestInfo(request.origin, info.account, self._engine.options, share=self._share)
         # Do not track the latency of a message that is itself a latency metric, because that would loop forever.
         latency = None if is_metric(request.payload()) else self._export.latency
         probe = start_probe(self._engine, self._exporter, latency, requester, request.headers())

@@ -10,6 +10,7 @@ from refjs.engine.connection import Connection
 from refjs.engine.engine import Engine
 from refjs.engine.event_header import begin_event
 from refjs.engine.request_info import RequestInfo, client_json
+from refjs.lazy_dataclass import dataclass
 from refjs.types.json_text import quote, string_array
 from refjs.types.message import Client
 from refjs.types.units import Nanos
@@ -33,11 +34,27 @@ _PERCENT: Final = 100
 
 
 @final
+@dataclass(frozen=True, slots=True)
+class Responder:
+    """The client that replied to a request: its details as JSON, and its round-trip time."""
+
+    json: str = ""
+    rtt: Nanos = 0
+
+
+def responder_of(engine: Engine, connection: Connection) -> Responder:
+    """Describe a client of this server as the responder of a request."""
+    return Responder(client_json(connection, engine.options), connection.rtt)
+
+
+@final
 class LatencyProbe:
     """Measures the latency of one service request and publishes the result."""
 
     def __init__(self, engine: Engine, exporter: Account, subject: str, requester: RequestInfo, traced: str) -> None:
         self.requester = requester
+        self.remote_responder = Responder()
+        """The responder, if another server has reported it."""
         self._engine = engine
         self._exporter = exporter
         self._subject = subject.encode()
@@ -47,13 +64,12 @@ class LatencyProbe:
     def answered(self, responder: Client | None) -> None:
         """Publish the latency of a successful request.
 
-        ``responder`` is None if the reply did not come from a client.
+        ``responder`` is None if the reply did not come from a client of this server.
         """
         now, rtt = self._engine.now, self.requester.rtt
-        theirs = responder.rtt if isinstance(responder, Connection) else 0
-        service = max(now - self._asked - theirs, 0)
-        who = client_json(responder, self._engine.options.server_name) if isinstance(responder, Connection) else ""
-        self._publish_latency(OK, who, service, service + rtt + theirs)
+        who = responder_of(self._engine, responder) if isinstance(responder, Connection) else self.remote_responder
+        service = max(now - self._asked - who.rtt, 0)
+        self._publish_latency(OK, who.json, service, service + rtt + who.rtt)
 
     def failed(self, status: int) -> None:
         """Publish a latency metric for a request that received no reply."""

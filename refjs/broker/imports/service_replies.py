@@ -11,7 +11,7 @@ from typing import Final, final
 from refjs.account.account import Account
 from refjs.account.config import ResponseType
 from refjs.account.route import ServiceRoute
-from refjs.broker.imports.service_latency import REQUEST_TIMEOUT, SERVICE_TIMEOUT, UNAVAILABLE, LatencyProbe
+from refjs.broker.imports.service_latency import REQUEST_TIMEOUT, SERVICE_TIMEOUT, UNAVAILABLE, LatencyProbe, Responder
 from refjs.engine.engine import Engine
 from refjs.engine.timers import Timer
 from refjs.types.message import Message
@@ -125,6 +125,12 @@ class ServiceReplyRoute(ServiceRoute):
         self._engine.timers.set(expected.timer, self._engine.now + expected.threshold)
         self._replies.note(expected, self)
         return subject
+
+    def identify(self, subject: Subject, responder: Responder) -> None:
+        """Record the client of another server whose reply on ``subject`` is about to arrive."""
+        expected = self._expected.get(subject)
+        if expected is not None and expected.probe is not None:
+            expected.probe.remote_responder = responder
 
     def withdraw(self, expected: ExpectedReply) -> None:
         """Cancel a pending reply because the request had no responders."""

@@ -229,7 +229,7 @@ class LeafConnections:
             return
         limit = connection.account.config.limits.max_leafnodes
         known = self.links.get(connection.id)
-        if known is None and 0 <= limit <= len(connection.account.leafnodes):
+        if known is None and 0 <= limit <= len(connection.account.leafnodes) + connection.account.remote.leafnodes:
             self._fail(connection, "maximum account active connections exceeded")
             return
         self._close_twins(connection, admitted)

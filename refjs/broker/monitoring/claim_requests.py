@@ -7,16 +7,16 @@ full resolver serves lookups for every account.
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Callable
 from typing import Final, TypeAlias, final
 
 from refjs.account.claims.account_errors import faults
 from refjs.account.claims.claim_fields import ClaimsError
-from refjs.account.claims.claim_token import read_account
 from refjs.account.claims.jwt import Claims, read_token
 from refjs.account.claims.nkey import Role, is_public
 from refjs.account.subscription import Subscription
+from refjs.broker.clients.claim_ledger import OLDER, ClaimRecord, deletable
+from refjs.broker.clients.claim_lookups import LOOKUP, PACK, ClaimLookups, pack_hash
 from refjs.broker.clients.claimed_accounts import ClaimedAccounts
 from refjs.broker.monitoring.server_info import ServerDescription
 from refjs.engine.engine import Engine
@@ -32,42 +32,48 @@ _OK: Final = 200
 _FAILED: Final = 500
 _UNKNOWN: Final = "n/a"
 _ACCOUNT_TOKEN: Final = 3
-_HASH_SIZE: Final = 32
+_UNTRUSTED: Final = "account JWT issuer is not trusted"
+_UNKNOWN_ISSUER: Final = "jwt: unknown issuer: jwt: issuer public key required"
 
 
 @final
 class ClaimRequests:
     """The system account services that manage account JWTs."""
 
-    def __init__(self, engine: Engine, info: ServerDescription, accounts: ClaimedAccounts) -> None:
+    def __init__(
+        self, engine: Engine, info: ServerDescription, accounts: ClaimedAccounts, lookups: ClaimLookups
+    ) -> None:
         self._engine = engine
         self._info = info
         self._accounts = accounts
         self._store = accounts.store
         self._verify = engine.crypto.signature_matches
-        self._serve("$SYS.REQ.ACCOUNT.*.CLAIMS.UPDATE", self._update)
+        self._lookups = lookups
+        self._cached = " cache" if self._store.writable and not self._store.complete else ""
+        self._failed = f"jwt update{self._cached} resulted in error"
+        self._serve(b"$SYS.REQ.ACCOUNT.*.CLAIMS.UPDATE", self._update)
         if self._store.writable:
-            self._serve("$SYS.REQ.CLAIMS.UPDATE", self._update)
-            self._serve("$SYS.REQ.CLAIMS.LIST", self._list)
-            self._serve("$SYS.REQ.CLAIMS.DELETE", self._delete)
+            self._serve(b"$SYS.REQ.CLAIMS.UPDATE", self._update)
+            self._serve(b"$SYS.REQ.CLAIMS.LIST", self._list)
+            self._serve(b"$SYS.REQ.CLAIMS.DELETE", self._delete)
         if self._store.complete:
-            self._serve("$SYS.REQ.ACCOUNT.*.CLAIMS.LOOKUP", self._look_up)
-            self._serve("$SYS.REQ.CLAIMS.PACK", self._pack)
+            self._serve(LOOKUP, self._look_up)
+            self._serve(PACK, self._pack, queue=b"responder")
 
-    def _serve(self, subject: str, handler: Handler) -> None:
-        """Subscribe ``handler`` to the system requests on ``subject``.
+    def _serve(self, subject: Subject, handler: Handler, queue: bytes = b"") -> None:
+        """Subscribe ``handler`` to the system requests on ``subject``, including those from routes and leaf nodes.
 
         The handler receives the account name from the request subject, or an empty string if the subject has none.
         """
 
         def receive(message: Message) -> bool:
+            if self._lookups.is_own(message.reply):
+                return False
             tokens = message.subject.decode("utf-8", "replace").split(".")
             handler(tokens[_ACCOUNT_TOKEN] if tokens[2] == "ACCOUNT" else "", message.reply, message.payload())
             return True
 
-        # In a cluster, advertise the subscription so that other servers forward matching requests.
-        local = self._engine.cluster_view.is_standalone
-        self._engine.accounts.system.subscribe(Subscription(subject.encode(), sink=receive, local=local))
+        self._engine.accounts.system.subscribe(Subscription(subject, queue, sink=receive))
 
     # -- queries ------------------------------------------------------------------------------------------------
 
@@ -89,51 +95,69 @@ class ClaimRequests:
         self._send(reply, members.done())
 
     def _pack(self, _account: str, reply: Subject, body: bytes) -> None:
-        """Reply with every stored account JWT, followed by an empty message.
+        """Reply with every stored account JWT and deletion, followed by an empty message.
 
         If the hash in the request matches the hash of the stored JWTs, only the empty message is sent.
         """
-        tokens = {account: self._store.load(account) for account in self._store.accounts()}
-        if body.decode("utf-8", "replace") != _hash(tokens):
-            for account, token in tokens.items():
-                self._send(reply, f"{account}|{token}")
+        if body != pack_hash(self._store):
+            for account in self._store.accounts():
+                self._send(reply, f"{account}|{self._store.load(account)}")
+            for record in self._accounts.ledger.stored_deletions():
+                self._send(reply, f"-{record.account}|{record.token}")
         self._send(reply, "")
 
     # -- updates ------------------------------------------------------------------------------------------------
 
     def _update(self, named: str, reply: Subject, body: bytes) -> None:
         token = body.decode("utf-8", "replace")
+        # The response names the account of the request subject, except on a full resolver [observed 2.15.4].
+        label = named if named and not self._store.complete else _UNKNOWN
         try:
-            claims = read_account(token, self._verify)
+            signed = read_token(token, self._verify)
+            if self._is_untrusted(signed) and (self._store.writable or self._accounts.known(named) is not None):
+                label = label if named else signed.subject
+                raise ClaimsError(_UNTRUSTED if self._store.writable else _UNKNOWN_ISSUER)  # noqa: TRY301
+            claims = self._accounts.read(token)
         except ClaimsError as error:
-            self._refuse_update(reply, _UNKNOWN, f"jwt update resulted in error - {error}")
+            self._refuse_update(reply, label, f"{self._failed} - {error}")
             return
         account = claims.claims.subject
-        found = faults(claims, self._verify)
+        found = faults(claims, self._verify) if self._store.writable else []
         if named not in {"", account}:
-            self._refuse_update(reply, named, "jwt update resulted in error - subject does not match jwt content")
+            self._refuse_update(reply, named, f"{self._failed} - subject does not match jwt content")
         elif found:
-            self._refuse_update(reply, account, f"jwt validation failed - validation errors: [{' '.join(found)}]")
+            failed = f"jwt update{self._cached}" if self._cached else "jwt"
+            self._refuse_update(reply, account, f"{failed} validation failed - validation errors: [{' '.join(found)}]")
         else:
-            self._take(reply, account, token)
+            self._take(reply, claims.claims)
 
-    def _take(self, reply: Subject, account: str, token: str) -> None:
+    def _is_untrusted(self, claims: Claims) -> bool:
+        return self._engine.profile.strict_jwts and not self._accounts.trust.trusts(claims.issuer)
+
+    def _take(self, reply: Subject, claims: Claims) -> None:
         """Store an account JWT if the resolver allows it, and apply the JWT if the account is in use."""
-        known = self._accounts.known(account) is not None
-        cached = " cache" if self._store.writable and not self._store.complete else ""
-        if self._store.complete or (self._store.writable and known):
-            fault = self._store.save(account, token)
+        account = claims.subject
+        if self._store.writable and self._accounts.keeps(account):
+            fault = self._accounts.ledger.save(claims)
             if not fault:
-                self._accounts.saved(account, token)
-        elif known:
-            fault = self._accounts.update(account, token)
+                self._accounts.saved(account, claims.token)
+        elif self._accounts.known(account) is not None:
+            fault = self._update_in_memory(claims)
         else:
-            self._done(reply, account, f"jwt update{cached} skipped")
+            # A cache may hold an older JWT of the unused account, which the next login must not get.
+            self._accounts.merge(ClaimRecord(account, claims.token, received=self._engine.now))
+            self._done(reply, account, f"jwt update{self._cached} skipped")
             return
         if fault:
-            self._refuse_update(reply, account, f"jwt update resulted in error - {fault}")
+            self._refuse_update(reply, account, f"{self._failed} - {fault}")
         else:
-            self._done(reply, account, f"jwt updated{cached}")
+            self._done(reply, account, f"jwt updated{self._cached}")
+
+    def _update_in_memory(self, claims: Claims) -> str:
+        known = self._accounts.known(claims.subject)
+        if self._engine.profile.strict_jwts and known is not None and claims.issued_at < known.claims.issued_at:
+            return OLDER
+        return self._accounts.update(claims.subject, claims.token)
 
     def _done(self, reply: Subject, account: str, message: str) -> None:
         self._engine.log(Level.DEBUG, f"{message} - {account}")
@@ -150,34 +174,28 @@ class ClaimRequests:
         try:
             claims = read_token(body.decode("utf-8", "replace"), self._verify)
             about = claims.subject
-            accounts = self._deletable(claims)
+            accounts = deletable(claims, self._accounts.trust, self._store, self._engine.accounts.system.name)
         except ClaimsError as error:
-            text = f"delete accounts request by {about} failed - {error}"
-            self._engine.log(Level.ERROR, text)
-            self._answer(reply, "error", f'{{"code":{_FAILED},"description":{quote(text)}}}')
+            self._refuse_deletion(reply, f"delete accounts request by {about} failed - {error}")
             return
-        deleted = [account for account in accounts if not self._store.delete(account)]
-        for account in deleted:
-            self._engine.log(Level.DEBUG, f"Disable account {account} due to remove")
-            self._accounts.forget(account)
-        message = f"deleted {len(deleted)} accounts"
-        self._engine.log(Level.DEBUG, message)
-        self._answer(reply, "data", f'{{"code":{_OK},"message":{quote(message)}}}')
+        failures: list[str] = []
+        for account in accounts:
+            fault = self._accounts.ledger.delete(account, claims)
+            if fault:
+                failures.append(fault)
+            else:
+                self._engine.log(Level.DEBUG, f"Disable account {account} due to remove")
+                self._accounts.forget(account)
+        message = f"deleted {len(accounts) - len(failures)} accounts"
+        if failures:
+            self._refuse_deletion(reply, f"{message}, failed for {len(failures)} - " + "\n".join(failures))
+        else:
+            self._engine.log(Level.DEBUG, message)
+            self._answer(reply, "data", f'{{"code":{_OK},"message":{quote(message)}}}')
 
-    def _deletable(self, claims: Claims) -> tuple[str, ...]:
-        """Return the accounts that a delete request lists. Raise ``ClaimsError`` if the request is not allowed."""
-        if claims.subject != claims.issuer:
-            raise ClaimsError("not self signed")
-        if not self._accounts.trust.trusts(claims.issuer):
-            raise ClaimsError("not trusted")
-        if not self._store.deletes:
-            raise ClaimsError("delete must be enabled in server config")
-        accounts = claims.body.texts("accounts") if claims.body.kind_of("accounts") == "array" else None
-        if accounts is None or not all(is_public(account, Role.ACCOUNT) for account in accounts):
-            raise ClaimsError("malformed request")
-        if self._engine.accounts.system.name in accounts:
-            raise ClaimsError("not allowed to delete system account")
-        return accounts
+    def _refuse_deletion(self, reply: Subject, text: str) -> None:
+        self._engine.log(Level.ERROR, text.replace("\n", "; "))
+        self._answer(reply, "error", f'{{"code":{_FAILED},"description":{quote(text)}}}')
 
     # -- responses ----------------------------------------------------------------------------------------------
 
@@ -190,11 +208,3 @@ class ClaimRequests:
     def _send(self, reply: Subject, text: str) -> None:
         if reply:
             self._engine.router.post(self._engine.accounts.system, reply, b"", 0, text.encode())
-
-
-def _hash(tokens: dict[str, str]) -> str:
-    """Return the XOR of the SHA-256 hashes of a set of JWTs, in hexadecimal [observed 2.15.1]."""
-    value = 0
-    for token in tokens.values():
-        value ^= int.from_bytes(hashlib.sha256(token.encode()).digest(), "big")
-    return value.to_bytes(_HASH_SIZE, "big").hex()

@@ -16,10 +16,10 @@ def user_info(connection: Connection, now: Nanos) -> str:
     members.text("user", user_of(connection))
     members.text("account", connection.account.name)
     members.text("account_name", connection.account.tag)
-    if admitted is not None and admitted.claims is not None:
-        members.some_text("user_name", admitted.claims.claims.name)
-    elif admitted is not None and admitted.by_callout:
+    if admitted is not None and admitted.by_callout:
         members.text("user_name", admitted.user)
+    elif admitted is not None and admitted.claims is not None:
+        members.some_text("user_name", admitted.claims.claims.name)
     if admitted is not None and admitted.permissions not in (None, Permissions()):
         members.raw("permissions", _permissions(admitted.permissions))
     if admitted is not None and admitted.expires is not None:

@@ -34,26 +34,27 @@ class AccountApi:
             streams=len(streams.assignments),
             limits=streams.quota.shown(),
             domain=self._engine.options.domain,
-            api_total=streams.api_total,
-            api_errors=streams.api_errors,
+            api_total=streams.api_total + streams.account.remote.api_total,
+            api_errors=streams.api_errors + streams.account.remote.api_errors,
         )
         info.tiers = {name: AccountInfo(limits=limits) for name, limits in streams.quota.shown_tiers().items()}
+        counts_replicas = self._engine.profile.reports_reserved_replicas and not info.tiers
         for name, config in streams.configs.items():
             usage = read_usage(known[name]) if name in known else AccountUsage(0, 0)
-            _count(info, config, usage)
+            _count(info, config, usage, config.num_replicas if counts_replicas else 1)
             tier = info.tiers.get(tier_name(config.num_replicas))
             if tier is not None:
-                _count(tier, config, usage)
+                _count(tier, config, usage, 1)
                 tier.streams += 1
         request.answer(answers.account_info(info, self._engine.profile))
 
 
-def _count(info: AccountInfo, config: StreamConfig, usage: AccountUsage) -> None:
-    """Add a stream's usage to the totals, counting stored bytes once per replica and reserved bytes only once."""
+def _count(info: AccountInfo, config: StreamConfig, usage: AccountUsage, reservations: int) -> None:
+    """Add a stream's usage to the totals, with its bytes once per replica and ``max_bytes`` ``reservations`` times."""
     info.consumers += usage.consumers
     if config.storage is StorageKind.MEMORY:
         info.memory += usage.size * config.num_replicas
-        info.reserved_memory += max(config.max_bytes, 0)
+        info.reserved_memory += max(config.max_bytes, 0) * reservations
     else:
         info.storage += usage.size * config.num_replicas
-        info.reserved_storage += max(config.max_bytes, 0)
+        info.reserved_storage += max(config.max_bytes, 0) * reservations

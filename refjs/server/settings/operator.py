@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from refjs.account.claims.claim_fields import ClaimsError
-from refjs.account.claims.jwt import Verify, read_token
+from refjs.account.claims.jwt import ALGORITHMS, Verify, read_token
 from refjs.account.claims.nkey import Role, is_public
 from refjs.server.claim_files import token_in
 from refjs.server.conf.values import Location, Value
@@ -21,6 +21,8 @@ from refjs.types.units import MINUTE, Nanos
 
 _OPERATORS: Final = ("operators", "operator", "roots", "root", "root_operators", "root_operator")
 _JWT_HEAD: Final = "eyJ"
+_POST_QUANTUM: Final = "ML-DSA-44"
+_ONLY_POST_QUANTUM: Final = "refjs cannot verify ML-DSA-44 signatures: add ed25519-nkey to allowed_algorithms"
 _URL: Final = re.compile(r"url\(\"?(.*?)\"?\)", re.IGNORECASE)
 _NO_RESOLVER: Final = (
     'error parsing account resolver, should be MEM or  URL("url") or a map containing dir and type state=[FULL|CACHE])'
@@ -40,6 +42,25 @@ def operator_mode(block: Block) -> ResolverConfig:
         tls=tls(block.take("resolver_tls"), block.notes, outgoing=True),
         default_sentinel=block.text("default_sentinel"),
     )
+
+
+def allowed_algorithms(block: Block) -> tuple[str, ...]:
+    """Parse ``allowed_algorithms`` (PRO-AUT-022). The result has the names in nats-server's spelling."""
+    location = block.last_location_of("allowed_algorithms")
+    names = block.texts("allowed_algorithms", of="allowed_algorithms")
+    if names is None:
+        return ()
+    found = [name if name == _POST_QUANTUM else name.lower() for name in names]
+    unknown = [name for name, known in zip(names, found, strict=True) if known not in (*ALGORITHMS, _POST_QUANTUM)]
+    if not names:
+        block.notes.add(location, "allowed_algorithms cannot be empty")
+    elif unknown:
+        block.notes.add(location, f"unsupported algorithm {go_quote(unknown[0])} in allowed_algorithms")
+    elif set(found) == {_POST_QUANTUM}:
+        block.notes.add(location, _ONLY_POST_QUANTUM)
+    elif _POST_QUANTUM in found:
+        block.notes.lack(location, f"allowed_algorithms: {_POST_QUANTUM}")
+    return tuple(found)
 
 
 def _operators(block: Block) -> tuple[str, ...]:

@@ -37,7 +37,7 @@ from refjs.server.settings.jetstream import JetStreamBlock, jetstream
 from refjs.server.settings.leafnodes import leafnodes
 from refjs.server.settings.listeners import host_and_port, monitor, websocket
 from refjs.server.settings.mappings import mappings
-from refjs.server.settings.operator import operator_mode
+from refjs.server.settings.operator import allowed_algorithms, operator_mode
 from refjs.server.settings.tls import tls
 from refjs.server.settings.unsupported import note_unsupported
 from refjs.types.quoting import go_quote
@@ -166,6 +166,7 @@ def _security(block: Block, auth_at: Value | None, auth: Authorization) -> Secur
         no_auth_user=block.text("no_auth_user"),
         system_account=_system_account(block),
         callout=auth.callout,
+        allowed_algorithms=allowed_algorithms(block),
     )
 
 

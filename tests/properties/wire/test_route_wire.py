@@ -14,6 +14,7 @@ from refjs.cluster.events import SendPeer
 from refjs.cluster.frames import MessageBatch, RouteParser, RouteViolation, Welcomed
 from refjs.cluster.hello import Hello, parse_hello
 from refjs.cluster.messages import (
+    AccountNote,
     GroupAbandoned,
     GroupMembersFinal,
     GroupMessage,
@@ -105,6 +106,7 @@ messages: st.SearchStrategy[PeerMessage] = st.one_of(
     st.builds(LeaderReply, servers, numbers, st.lists(st.tuples(names, st.binary(max_size=8)), max_size=3)),
     st.builds(GroupMembersFinal, servers, names, numbers, numbers),
     st.builds(GroupAbandoned, servers, names),
+    st.builds(AccountNote, servers, numbers, st.binary(max_size=8)),
     st.builds(HandoverNotice, servers, st.sampled_from(HandoverStage), names, scopes),
 )
 hellos = st.builds(
@@ -125,6 +127,7 @@ hellos = st.builds(
 
 
 BY_SLOTS = (
+    AccountNote,
     RouteTo,
     TracedHop,
     Message,

@@ -59,8 +59,8 @@ def test_a_leaf_goes_when_its_token_expires() -> None:
 
 
 @pytest.mark.req("PRO-ACC-006")
-def test_a_lowered_limit_on_connections_closes_clients_alone() -> None:
-    """Of a client and a leaf the client goes when the account may have no connections any more."""
+def test_a_lowered_limit_on_connections_closes_leaf_nodes_too() -> None:
+    """If an account may have no connections, both its client and its leaf node are closed."""
     world, key = World(), user_key()
     server = world.serve()
     came(server, world.user(key), key)
@@ -70,5 +70,5 @@ def test_a_lowered_limit_on_connections_closes_clients_alone() -> None:
     assert claimed.update(world.account.public, world.token(limits={**UNLIMITED, "conn": 0})) == ""
     effects = server.broker.step(LeafReceived(LEAF, [Pong()]), server.now)
 
-    assert [effect.conn for effect in effects if isinstance(effect, CloseConnection)] == [client.conn]
-    assert LEAF in server.broker.leafnodes.links
+    assert [effect.conn for effect in effects if isinstance(effect, CloseConnection)] == [client.conn, LEAF]
+    assert LEAF not in server.broker.leafnodes.links

@@ -158,7 +158,7 @@ def test_every_replica_counts_for_the_account() -> None:
 
     assert _stored(client, "s") == 3
     reported = client.api("INFO")
-    assert (reported["storage"], reported["reserved_memory"]) == (900, 500)
+    assert (reported["storage"], reported["reserved_memory"]) == (900, 1500)
 
 
 @pytest.mark.req("STR-ACC-002")

@@ -26,16 +26,19 @@ from tests.unit.types.saved_files import ways_to_save
 OPERATOR = operator_key()
 SYSTEM = account_key()
 TRUSTED = ResolverConfig(operators=(operator_token(OPERATOR, system_account=SYSTEM.public),), kind=ResolverKind.MEMORY)
+SILENT = replace(TRUSTED, operators=(operator_token(OPERATOR),))
 PLAIN = ServerOptions(resolver=TRUSTED)
 VERIFY = LibraryCrypto().signature_matches
 
 
 @pytest.mark.req("CFG-TOP-008")
 def test_the_operator_may_name_the_system_account() -> None:
-    """A system account that the configuration names counts, else that of the operator's claims."""
+    """The operator's claims may name the system account, and the configuration must not contradict them."""
     assert trusting(PLAIN, VERIFY).system_account == SYSTEM.public
-    other = account_key().public
-    assert trusting(replace(PLAIN, security=SecurityConfig(system_account=other)), VERIFY).system_account == other
+    other = SecurityConfig(system_account=account_key().public)
+    assert trusting(ServerOptions(security=other, resolver=SILENT), VERIFY).system_account == other.system_account
+    with pytest.raises(StartError, match="system_account in config and operator JWT must be identical"):
+        trusting(replace(PLAIN, security=other), VERIFY)
     assert trusting(ServerOptions(), VERIFY).trust is None
 
 
@@ -47,7 +50,7 @@ def test_the_operator_may_name_the_system_account() -> None:
         (SecurityConfig(users=(UserConfig("a", "b"),)), TRUSTED, "operators do not allow users to be configured"),
         (SecurityConfig(callout=CalloutConfig("A", "A")), TRUSTED, "operators do not allow authorization callouts"),
         (SecurityConfig(no_auth_user="x"), TRUSTED, "no_auth_user not compatible with Trusted Operator"),
-        (SecurityConfig(system_account="SYS"), TRUSTED, "will only fetch valid account keys"),
+        (SecurityConfig(system_account="SYS"), SILENT, "will only fetch valid account keys"),
         (
             SecurityConfig(),
             replace(TRUSTED, trusted_keys=(OPERATOR.public,)),

@@ -1,0 +1,192 @@
+"""Fetching of account JWTs from other servers, and the logins that wait for an account (PRO-AUT-021).
+
+A directory resolver asks for a missing JWT on ``$SYS.REQ.ACCOUNT.<account>.CLAIMS.LOOKUP``, and for all JWTs on
+``$SYS.REQ.CLAIMS.PACK``. These are nats-server's own requests, so they also work across a leaf node connection.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable
+from typing import Final, final
+
+from refjs.account.claims.nkey import Role, is_public
+from refjs.account.claims.trust import out_of_force
+from refjs.account.external_services import ClaimStore
+from refjs.account.subscription import Subscription
+from refjs.broker.clients.claim_ledger import ClaimRecord
+from refjs.broker.clients.claimed_accounts import ClaimedAccounts
+from refjs.engine.engine import Engine, Worker
+from refjs.engine.secrets import TOKEN_SIZE
+from refjs.engine.timers import Timer
+from refjs.types.capability import Capability
+from refjs.types.log_line import Level
+from refjs.types.message import Message
+from refjs.types.units import Nanos, Subject
+
+LOOKUP: Final = b"$SYS.REQ.ACCOUNT.*.CLAIMS.LOOKUP"
+PACK: Final = b"$SYS.REQ.CLAIMS.PACK"
+_PACKED: Final = b"pack"
+_HASH_SIZE: Final = 32
+
+
+@final
+class _Delay:
+    """A reason why the logins to an account must wait, which ends by itself after a timeout."""
+
+    def __init__(self, name: str, end: Callable[[str], None]) -> None:
+        self.timer = Timer(lambda _now: end(name))
+        self.unanswered = 0
+        """The number of servers that have yet to answer a lookup, or 0 if the number is unknown."""
+
+
+@final
+class ClaimLookups(Worker):
+    """Loads accounts on demand, and resumes each login after its account is ready."""
+
+    def __init__(self, engine: Engine, accounts: ClaimedAccounts) -> None:
+        self._engine = engine
+        self._accounts = accounts
+        self._store = accounts.store
+        self._system = engine.accounts.system
+        self._lookups: dict[str, _Delay] = {}
+        self._holds: dict[str, _Delay] = {}
+        self._waiting: list[tuple[str, Callable[[], None]]] = []
+        self._inbox = b"$SYS._INBOX.%b." % engine.secrets.token(TOKEN_SIZE)
+        self._pack_timer = Timer(self._on_pack_timeout)
+        if self._store.writable:
+            accounts.fetch = self._fetch
+            self._system.subscribe(Subscription(self._inbox + b"*", sink=self._receive))
+            self._system.observers.append(self._interest_changed)
+        if self._store.complete:
+            engine.timers.set(self._pack_timer, engine.now + self._store.interval)
+
+    def is_own(self, reply: Subject) -> bool:
+        """Return whether a request with this reply subject came from this server's resolver."""
+        return reply.startswith(self._inbox)
+
+    # -- logins -------------------------------------------------------------------------------------------------
+
+    def prepare(self, name: str, resume: Callable[[], None]) -> bool:
+        """Load the account ``name`` for a login, and return whether the login can be decided now.
+
+        If the result is False, ``resume`` is called later, whether or not the account could be loaded.
+        """
+        found = self._accounts.find(name)
+        if isinstance(found, str) or out_of_force(found.claims, self._engine.now):
+            self._fetch(name)
+        if self._is_ready(name):
+            return True
+        self._waiting.append((name, resume))
+        return False
+
+    def hold(self, name: str, timeout: Nanos) -> None:
+        """Delay the logins to an account until ``release`` is called or ``timeout`` has passed."""
+        self.release(name)
+        self._holds[name] = delay = _Delay(name, self.release)
+        self._engine.timers.set(delay.timer, self._engine.now + timeout)
+
+    def release(self, name: str) -> None:
+        """End the delay that ``hold`` started."""
+        self._end(self._holds.pop(name, None))
+
+    def work(self) -> None:
+        waiting, self._waiting = self._waiting, []
+        for name, resume in waiting:
+            if self._is_ready(name):
+                resume()
+            else:
+                self._waiting.append((name, resume))
+
+    def _is_ready(self, name: str) -> bool:
+        """Return whether nothing delays the account or any account that it imports from, directly or indirectly."""
+        if not self._lookups and not self._holds:
+            return True
+        return not any(each in self._lookups or each in self._holds for each in self._accounts.with_exporters(name))
+
+    def _end(self, delay: _Delay | None) -> None:
+        if delay is not None:
+            self._engine.timers.drop(delay.timer)
+            self._engine.wake(self)
+
+    # -- lookups ------------------------------------------------------------------------------------------------
+
+    def _fetch(self, name: str) -> None:
+        """Start a lookup, unless one is pending or nobody could answer it.
+
+        A cluster member always waits, because its routes may be about to connect.
+        """
+        if not self._store.writable or name in self._lookups or not is_public(name, Role.ACCOUNT):
+            return
+        if self._responders(name) or not self._engine.cluster_view.is_standalone:
+            self._lookups[name] = delay = _Delay(name, self._give_up)
+            self._engine.timers.set(delay.timer, self._engine.now + self._store.timeout)
+            self._ask(name)
+
+    def _responders(self, name: str) -> list[Subscription]:
+        """Return the subscriptions of clients and other servers that receive a lookup of the account ``name``."""
+        return [each for each in self._system.receivers(_lookup(name)) if each.sink is None]
+
+    def _ask(self, name: str) -> None:
+        responders = [each for each in self._responders(name) if each.subject == LOOKUP]
+        # One subscription of a leaf node can stand for any number of servers.
+        self._lookups[name].unanswered += len(responders) if all(each.peer for each in responders) else 0
+        self._engine.router.post(self._system, _lookup(name), self._inbox + name.encode(), 0, b"")
+
+    def _give_up(self, name: str) -> None:
+        self._engine.log_rate_limited(Level.WARN, "Account fetch failed: fetching jwt timed out")
+        self._end(self._lookups.pop(name))
+
+    def _receive(self, message: Message) -> bool:
+        """Handle a reply to a lookup or to a pack request."""
+        topic, text = message.target[len(self._inbox) :], message.payload().decode("utf-8", "replace")
+        if topic == _PACKED:
+            for line in text.splitlines():
+                name, _, token = line.partition("|")
+                self._accounts.merge(ClaimRecord(name.removeprefix("-"), token, is_deletion=name.startswith("-")))
+            return True
+        name = topic.decode("utf-8", "replace")
+        delay = self._lookups.get(name)
+        is_new = self._accounts.merge(ClaimRecord(name, text), is_wanted=delay is not None)
+        if delay is not None:
+            delay.unanswered -= 1
+            if is_new:
+                self._accounts.find(name)  # This starts the lookups of the accounts that it imports from.
+            if is_new or delay.unanswered == 0 or (text and not isinstance(self._accounts.find(name), str)):
+                self._end(self._lookups.pop(name))
+        return True
+
+    # -- synchronization ----------------------------------------------------------------------------------------
+
+    def _interest_changed(self, subscription: Subscription, delta: int) -> None:
+        """Query a full resolver as soon as it becomes reachable."""
+        if delta <= 0 or not (subscription.peer or subscription.link is not None):
+            return
+        if subscription.subject == LOOKUP:
+            for name in self._lookups:
+                self._ask(name)
+        # Cluster members with this capability compare their records directly (``cluster.accounts.claim_sync``).
+        elif subscription.subject == PACK and not (
+            subscription.peer and self._engine.cluster_view.understands(subscription.peer, Capability.ACCOUNT_STATE)
+        ):
+            self._request_pack()
+
+    def _on_pack_timeout(self, now: Nanos) -> None:
+        self._engine.timers.set(self._pack_timer, now + self._store.interval)
+        if any(each.sink is None for each in self._system.receivers(PACK)):
+            self._request_pack()
+
+    def _request_pack(self) -> None:
+        self._engine.router.post(self._system, PACK, self._inbox + _PACKED, 0, pack_hash(self._store))
+
+
+def pack_hash(store: ClaimStore) -> bytes:
+    """Return the XOR of the SHA-256 hashes of the stored JWTs, which is the body of a pack request (EVT-REQ-006)."""
+    value = 0
+    for account in store.accounts():
+        value ^= int.from_bytes(hashlib.sha256(store.load(account).encode()).digest(), "big")
+    return value.to_bytes(_HASH_SIZE, "big")
+
+
+def _lookup(name: str) -> Subject:
+    return LOOKUP.replace(b"*", name.encode())

@@ -1,0 +1,85 @@
+"""The effect of a new account JWT or of new trust settings on the connections that are already open (PRO-AUT-015)."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from typing import Final, final
+
+from refjs.account.account import Account
+from refjs.account.claims.claim_token import AccountClaims
+from refjs.account.connection_kind import LEAF_KINDS
+from refjs.account.verdict import VIOLATION, Admitted
+from refjs.broker.clients.auth_callout import without_callout_subjects
+from refjs.broker.clients.clients import Clients
+from refjs.broker.clients.connection_limit import close_too_many, connections_of
+from refjs.broker.clients.operator_users import OperatorUsers
+from refjs.broker.clients.regrants import Regrants
+from refjs.engine.connection import Connection
+from refjs.engine.engine import Engine
+
+_REVOKED: Final = "User Authentication Revoked"
+
+
+@final
+class ClaimUpdates:
+    """Closes the connections that are no longer authorized, and gives the others their new permissions and limits."""
+
+    def __init__(self, engine: Engine, clients: Clients, users: OperatorUsers) -> None:
+        self._engine = engine
+        self._clients = clients
+        self._users = users
+
+    def account_updated(self, account: Account, before: AccountClaims, claims: AccountClaims) -> None:
+        """Recheck the connections of an account whose claims have changed from ``before`` to ``claims``."""
+        regrants = Regrants(self._engine, self._clients.logins, self._clients.reviews)
+        has_new_defaults = before.default_permissions != claims.default_permissions
+        for connection in connections_of(self._engine, account):
+            admitted = connection.admitted
+            if admitted is None or connection.closing:
+                continue
+            self._engine.router.dirty.append(connection)
+            self._check_user(connection, admitted, before, claims)
+            if connection.closing:
+                continue
+            is_changed = has_new_defaults and admitted.has_default_permissions
+            if connection.kind not in LEAF_KINDS:
+                regrants.apply(connection, admitted, _with_defaults(admitted, claims) if is_changed else admitted)
+            elif is_changed:  # A leaf node learns its permissions only in the handshake, so it must reconnect.
+                connection.closing = "Credentials Revoked"
+        regrants.finish()
+        close_too_many(self._engine, account, with_leafnodes=True)
+
+    def trust_reloaded(self) -> None:
+        """Close the connections that the reloaded trust settings exclude, and those that an auth callout admitted."""
+        for account in self._engine.accounts.by_name.values():
+            for connection in connections_of(self._engine, account):
+                admitted = connection.admitted
+                user = None if admitted is None else admitted.claims
+                if admitted is None or user is None or connection.closing:
+                    continue
+                if admitted.by_callout or self._users.why_excluded(user):
+                    self._engine.router.dirty.append(connection)
+                    self._engine.log_client_error(connection, "authentication error")
+                    connection.fail(VIOLATION)
+
+    def _check_user(
+        self, connection: Connection, admitted: Admitted, before: AccountClaims, claims: AccountClaims
+    ) -> None:
+        """Close a connection if its user was revoked, or if the key that signed the user JWT was removed or changed."""
+        user = admitted.claims
+        if user is None:
+            return
+        signer = user.claims.issuer
+        if claims.revokes(user.claims.subject, user.claims.issued_at):
+            connection.fail(_REVOKED)
+        elif not claims.may_sign(signer) or before.signing_keys.get(signer) != claims.signing_keys.get(signer):
+            connection.closing = "Authentication Failure"
+        elif claims.limits.disallow_bearer and admitted.is_bearer:
+            connection.fail(VIOLATION)
+
+
+def _with_defaults(admitted: Admitted, claims: AccountClaims) -> Admitted:
+    permissions = claims.default_permissions
+    if admitted.by_callout and claims.callout.auth_users:
+        permissions = without_callout_subjects(permissions)
+    return replace(admitted, permissions=permissions)

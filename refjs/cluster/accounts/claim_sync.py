@@ -1,0 +1,59 @@
+"""Synchronization of the account JWTs in the servers' resolver directories (PRO-AUT-021).
+
+Two servers exchange a digest of their JWTs as soon as they can reach each other, and then at the resolver's interval.
+If the digests differ, each server sends all of its records, and ``ClaimedAccounts.merge`` keeps the newer ones.
+"""
+
+from __future__ import annotations
+
+from typing import final
+
+from refjs.broker.clients.claim_ledger import ClaimRecord
+from refjs.broker.clients.claim_lookups import pack_hash
+from refjs.broker.clients.claimed_accounts import ClaimedAccounts
+from refjs.cluster.accounts.notes import CLAIMS_DIGEST, CLAIMS_RECORD, NoteReceiver, Notes
+from refjs.storage.codec import Reader, Writer
+from refjs.types.units import Nanos, ServerId
+
+
+@final
+class ClaimSync(NoteReceiver):
+    """Brings the directories of this server and its peers to the same state."""
+
+    def __init__(self, notes: Notes, accounts: ClaimedAccounts, now: Nanos) -> None:
+        self._notes = notes
+        self._accounts = accounts
+        self._store = accounts.store
+        self._trust = accounts.trust
+        self._due = now + self._store.interval
+
+    def peer_up(self, peer: ServerId) -> None:
+        self._send_digest([peer], wants_digest=True)
+
+    def tick(self, now: Nanos) -> None:
+        """Ask all peers for newer records if the interval has passed, or if a reload may have changed the trust."""
+        if now >= self._due or self._trust is not self._accounts.trust:
+            self._due, self._trust = now + self._store.interval, self._accounts.trust
+            self._send_digest(list(self._notes.peers), wants_digest=False)
+
+    def receive(self, sender: ServerId, topic: int, body: Reader) -> None:
+        if topic == CLAIMS_RECORD:
+            self._accounts.merge(ClaimRecord(body.text(), body.text(), body.flag(), body.u64()))
+        elif topic == CLAIMS_DIGEST and body.blob() != pack_hash(self._store):
+            if body.flag():
+                self._send_digest([sender], wants_digest=False)
+            for record in self._accounts.ledger.records():
+                out = Writer()
+                out.text(record.account)
+                out.text(record.token)
+                out.flag(record.is_deletion)
+                out.u64(record.received)
+                self._notes.send([sender], CLAIMS_RECORD, out)
+
+    def _send_digest(self, peers: list[ServerId], *, wants_digest: bool) -> None:
+        """Ask ``peers`` for their records. With ``wants_digest``, they also ask for this server's records."""
+        if peers:
+            out = Writer()
+            out.blob(pack_hash(self._store))
+            out.flag(wants_digest)
+            self._notes.send(peers, CLAIMS_DIGEST, out)

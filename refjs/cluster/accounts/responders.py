@@ -1,0 +1,64 @@
+"""The responder's details for a latency metric if requester and responder use different servers (EVT-SYS-008).
+
+The requester's server publishes the metric. The responder's server sends it the details just before the reply.
+"""
+
+from __future__ import annotations
+
+from typing import Final, final
+
+from refjs.account.account import Account
+from refjs.account.subscription import Subscription
+from refjs.broker.imports.service_latency import Responder, responder_of
+from refjs.broker.imports.service_replies import ServiceReplies
+from refjs.cluster.accounts.notes import RESPONDER, NoteReceiver, Notes
+from refjs.engine.accounts import AccountWatcher
+from refjs.engine.connection import Connection
+from refjs.engine.engine import Engine
+from refjs.storage.codec import Reader, Writer
+from refjs.types.message import Message
+from refjs.types.units import ServerId
+
+_TRACKED_REPLIES: Final = b"_R_.*.*.*.T"
+
+
+@final
+class RemoteResponders(NoteReceiver, AccountWatcher):
+    """Watches the replies of the services whose latency is tracked."""
+
+    def __init__(self, notes: Notes, engine: Engine, replies: ServiceReplies) -> None:
+        self._notes = notes
+        self._engine = engine
+        self._replies = replies
+        self._watched: set[str] = set()
+
+    def account_added(self, account: Account) -> None:
+        exports = account.config.service_exports
+        if account.name not in self._watched and any(each.latency is not None for each in exports):
+            self._watched.add(account.name)
+            watch = Subscription(_TRACKED_REPLIES, sink=lambda reply: self._replied(account, reply), local=True)
+            account.subscribe(watch)
+
+    def account_changed(self, account: Account) -> None:
+        self.account_added(account)
+
+    def account_removed(self, account: Account) -> None:
+        """Do nothing, because a removed account keeps its subscriptions in case it is added again."""
+
+    def _replied(self, account: Account, reply: Message) -> bool:
+        origin = reply.origin
+        if isinstance(origin, Connection):
+            responder = responder_of(self._engine, origin)
+            out = Writer()
+            out.text(account.name)
+            out.blob(reply.target)
+            out.text(responder.json)
+            out.i64(responder.rtt)
+            receivers = account.receivers(reply.target)
+            self._notes.send([ServerId(each.peer) for each in receivers if each.subject[:4] == b"_R_."], RESPONDER, out)
+        return False
+
+    def receive(self, sender: ServerId, topic: int, body: Reader) -> None:
+        account = self._engine.accounts.get(body.text()) if topic == RESPONDER else None
+        if account is not None:
+            self._replies.of(account).identify(body.blob(), Responder(body.text(), body.i64()))

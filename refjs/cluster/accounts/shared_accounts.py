@@ -1,0 +1,90 @@
+"""The entry point through which a ``Node`` drives the components that share account state."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, final
+
+from refjs.broker.broker import Broker
+from refjs.cluster.accounts.notes import NoteReceiver, Notes
+from refjs.cluster.accounts.responders import RemoteResponders
+from refjs.cluster.accounts.usage import ClusterUsage
+from refjs.cluster.events import SendPeer
+from refjs.cluster.messages import AccountNote, InterestSnapshot, InterestUpdate, PeerMessage
+from refjs.cluster.roster import Roster
+from refjs.storage.codec import CorruptData, Reader
+from refjs.types.capability import Capability
+from refjs.types.log_line import Level
+from refjs.types.units import Nanos, ServerId
+
+if TYPE_CHECKING:
+    from refjs.cluster.accounts.claim_sync import ClaimSync
+
+
+@final
+class SharedAccounts:
+    """Tracks which servers can exchange notes, and passes their notes to the components."""
+
+    def __init__(self, broker: Broker, roster: Roster, outgoing: list[SendPeer]) -> None:
+        self._broker = broker
+        self._roster = roster
+        self._claimed = claimed = broker.identities.claimed
+        self._notes = notes = Notes(roster.me, outgoing)
+        self.usage = ClusterUsage(notes, broker)
+        responders = RemoteResponders(notes, broker.engine, broker.sharing.answers)
+        self._receivers: list[NoteReceiver] = [self.usage, responders]
+        self._sync: ClaimSync | None = None
+        broker.accounts.watch(self.usage)
+        broker.accounts.watch(responders)
+        broker.connections_changed = self.usage.connections_changed
+        if claimed is not None and broker.identities.lookups is not None:
+            from refjs.cluster.accounts import claim_sync, loading  # noqa: PLC0415 - operator mode only
+
+            broker.accounts.watch(loading.FirstLogins(notes, broker.identities.lookups))
+            if claimed.store.writable:
+                self._sync = claim_sync.ClaimSync(notes, claimed, broker.engine.now)
+                self._receivers.append(self._sync)
+
+    def heard(self, peer: ServerId) -> None:
+        """Note that a server is online, because it has sent its status or a note."""
+        if peer not in self._notes.peers and self._roster.understands(peer, Capability.ACCOUNT_STATE):
+            self._notes.peers[peer] = None
+            for receiver in self._receivers:
+                receiver.peer_up(peer)
+
+    def lost(self, peer: ServerId) -> None:
+        """Note that a server is offline, or that its route was replaced."""
+        if peer in self._notes.peers:
+            del self._notes.peers[peer]
+            for receiver in self._receivers:
+                receiver.peer_down(peer)
+
+    def receive(self, note: AccountNote) -> None:
+        """Handle a note from another server."""
+        self.heard(note.sender)
+        try:
+            for receiver in self._receivers:
+                receiver.receive(note.sender, note.topic, Reader(note.body))
+        except CorruptData as error:
+            self._broker.engine.log_rate_limited(Level.ERROR, f"Invalid account state from {note.sender}: {error}")
+
+    def load_advertised(self, message: PeerMessage) -> None:
+        """In operator mode, load the accounts in which another server has advertised interest."""
+        if self._claimed is not None and isinstance(message, (InterestUpdate, InterestSnapshot)):
+            for interest in message.added if isinstance(message, InterestUpdate) else message.interest:
+                if self._broker.accounts.get(interest.account) is None:
+                    self._claimed.want(interest.account)
+
+    def load_stream_owners(self) -> None:
+        """In operator mode, load the accounts that have streams in the cluster."""
+        if self._claimed is not None and self._broker.jetstream is not None:
+            for name in self._broker.jetstream.sleeping_accounts():
+                self._claimed.want(name)
+
+    def tick(self, now: Nanos) -> None:
+        """Do the periodic work, which is due whenever this server sends its status."""
+        for peer in [peer for peer in self._notes.peers if not self._roster.online(peer, now)]:
+            self.lost(peer)
+        self.load_stream_owners()
+        self.usage.tick()
+        if self._sync is not None:
+            self._sync.tick(now)

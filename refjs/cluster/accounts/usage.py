@@ -1,0 +1,230 @@
+"""Usage reports, which make an account's limits and counters apply to the whole cluster (CLU-ACC-002, CLU-ACC-003).
+
+A server reports only the figures that matter: connections and stored bytes if the account has a limit on them, and
+the JetStream API counters. It reports a change in connections immediately, and other changes with its status.
+"""
+
+from __future__ import annotations
+
+from dataclasses import field
+from typing import TYPE_CHECKING, Final, final
+
+from refjs.account.account import Account
+from refjs.account.config import NO_LIMIT
+from refjs.broker.clients.connection_limit import close_excess
+from refjs.cluster.accounts.notes import USAGE, NoteReceiver, Notes
+from refjs.engine.accounts import AccountWatcher
+from refjs.engine.connection import Connection
+from refjs.lazy_dataclass import dataclass
+from refjs.storage.codec import Reader, Writer
+from refjs.types.units import Nanos, ServerId
+
+if TYPE_CHECKING:
+    from refjs.broker.broker import Broker
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class _Connections:
+    """The number of an account's clients or leaf nodes on one server, and the time at which the newest connected."""
+
+    count: int = 0
+    newest: Nanos = 0
+
+
+_NONE: Final = _Connections()
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class _Report:
+    """One account's usage on one server."""
+
+    clients: _Connections = _NONE
+    leafnodes: _Connections = _NONE
+    api_total: int = 0
+    api_errors: int = 0
+    stream_bytes: dict[str, int] = field(default_factory=dict)
+
+
+_EMPTY: Final = _Report()
+
+
+@final
+class ClusterUsage(NoteReceiver, AccountWatcher):
+    """Reports this server's usage, keeps ``Account.remote`` current, and closes connections above a limit."""
+
+    def __init__(self, notes: Notes, broker: Broker) -> None:
+        self._notes = notes
+        self._broker = broker
+        self._engine = broker.engine
+        self._sent: dict[str, _Report] = {}
+        self._reports: dict[str, dict[ServerId, _Report]] = {}
+        """The other servers' latest reports, by account and server. The account may not be loaded here."""
+        self.changed: dict[str, Account] = {}
+        """The accounts whose usage ``send_changes`` must measure."""
+
+    # -- this server's usage ------------------------------------------------------------------------------------
+
+    def connections_changed(self, account: Account) -> None:
+        """Note that a client or leaf node has joined or left ``account``."""
+        limits = account.config.limits
+        if limits.max_connections > NO_LIMIT or limits.max_leafnodes > NO_LIMIT:
+            self.changed[account.name] = account
+
+    def account_added(self, account: Account) -> None:
+        self._sum_up(account.name)
+
+    def account_changed(self, account: Account) -> None:
+        self.connections_changed(account)
+        self._enforce(account.name)
+
+    def account_removed(self, account: Account) -> None:
+        self.changed[account.name] = account
+
+    def tick(self) -> None:
+        """Measure all accounts in the next call to ``send_changes``."""
+        self.changed.update(self._engine.accounts.by_name)
+
+    def send_changes(self) -> None:
+        """Report the accounts in ``changed`` whose usage differs from their previous report."""
+        changed, self.changed = self.changed, {}
+        news: dict[str, _Report] = {}
+        for name, account in changed.items():
+            report = self._measure(account)
+            if report != self._sent.get(name, _EMPTY):
+                news[name] = self._sent[name] = report
+        if news:
+            self._send(list(self._notes.peers), news, is_complete=False, wants_reply=False)
+
+    def _measure(self, account: Account) -> _Report:
+        limits, jetstream = account.config.limits, self._broker.jetstream
+        clients = leafnodes = _NONE
+        if limits.max_connections > NO_LIMIT and account.connections:
+            newest = self._engine.router.connections[next(reversed(account.connections))]
+            clients = _Connections(len(account.connections), newest.started)
+        if limits.max_leafnodes > NO_LIMIT and (inbound := _inbound_leafnodes(account)):
+            leafnodes = _Connections(len(inbound), inbound[-1].started)
+        streams = None if jetstream is None else jetstream.streams.get(account.name)
+        if streams is None:
+            return _Report(clients, leafnodes)
+        hosts = streams.hosts if streams.quota.limits_bytes else {}
+        sizes = {name: host.replica.stream.store.bytes for name, host in hosts.items()}
+        return _Report(clients, leafnodes, streams.api_total, streams.api_errors, sizes)
+
+    def _send(self, peers: list[ServerId], news: dict[str, _Report], *, is_complete: bool, wants_reply: bool) -> None:
+        out = Writer()
+        out.flag(is_complete)
+        out.flag(wants_reply)
+        out.u64(len(news))
+        for name, report in news.items():
+            out.text(name)
+            for connections in (report.clients, report.leafnodes):
+                out.u64(connections.count)
+                out.u64(connections.newest)
+            out.u64(report.api_total)
+            out.u64(report.api_errors)
+            out.u64(len(report.stream_bytes))
+            for stream, size in report.stream_bytes.items():
+                out.text(stream)
+                out.u64(size)
+        self._notes.send(peers, USAGE, out)
+
+    # -- the other servers' usage -------------------------------------------------------------------------------
+
+    def peer_up(self, peer: ServerId) -> None:
+        if self._has_limits():
+            self._send([peer], self._sent, is_complete=True, wants_reply=True)
+        else:  # Without limits, nothing is urgent, so the counters travel with the next status.
+            self._sent = {}
+
+    def _has_limits(self) -> bool:
+        if self._broker.identities.claimed is not None:
+            return True
+        streams = {} if self._broker.jetstream is None else self._broker.jetstream.streams
+        limits = [account.config.limits for account in self._engine.accounts.by_name.values()]
+        return any(max(each.max_connections, each.max_leafnodes) > NO_LIMIT for each in limits) or any(
+            each.quota.limits_bytes for each in streams.values()
+        )
+
+    def peer_down(self, peer: ServerId) -> None:
+        """Stop counting an offline server's connections. Its streams still take up space, so they keep counting."""
+        for name, reports in self._reports.items():
+            known = reports.get(peer)
+            if known is not None:
+                reports[peer] = _Report(_NONE, _NONE, known.api_total, known.api_errors, known.stream_bytes)
+                self._sum_up(name)
+
+    def receive(self, sender: ServerId, topic: int, body: Reader) -> None:
+        if topic != USAGE:
+            return
+        is_complete, wants_reply = body.flag(), body.flag()
+        news: dict[str, _Report] = {}
+        for _ in range(body.count()):
+            name = body.text()
+            news[name] = _read_report(body)
+        if is_complete:
+            news = {name: _EMPTY for name, reports in self._reports.items() if sender in reports} | news
+        for name, report in news.items():
+            self._reports.setdefault(name, {})[sender] = report
+            self._sum_up(name)
+            self._enforce(name)
+        if wants_reply:
+            self._send([sender], self._sent, is_complete=True, wants_reply=False)
+
+    def _sum_up(self, name: str) -> None:
+        account, reports = self._engine.accounts.get(name), self._reports.get(name)
+        if account is None or reports is None:
+            return
+        remote = account.remote
+        remote.clients = sum([each.clients.count for each in reports.values()])
+        remote.leafnodes = sum([each.leafnodes.count for each in reports.values()])
+        remote.api_total = sum([each.api_total for each in reports.values()])
+        remote.api_errors = sum([each.api_errors for each in reports.values()])
+        offline: dict[str, int] = {}
+        online: dict[str, int] = {}
+        for peer, report in reports.items():
+            sizes = online if peer in self._notes.peers else offline
+            for stream, size in report.stream_bytes.items():
+                sizes[stream] = max(size, sizes.get(stream, 0))
+        remote.stream_bytes = offline | online
+
+    # -- limits -------------------------------------------------------------------------------------------------
+
+    def _enforce(self, name: str) -> None:
+        """Close this server's share of the connections that exceed an account's limits in the whole cluster.
+
+        The limit can be exceeded after it was lowered, after a partition, or if two servers admit clients at the same
+        time. A server closes a connection only if it is the account's newest in the cluster, so that the servers
+        together close no more than necessary.
+        """
+        account, reports = self._engine.accounts.get(name), self._reports.get(name)
+        if account is None or reports is None:
+            return
+        limits, remote = account.config.limits, account.remote
+        if NO_LIMIT < limits.max_connections < len(account.connections) + remote.clients:
+            clients = [self._engine.router.connections[conn] for conn in account.connections]
+            self._close_newest(clients, {peer: each.clients for peer, each in reports.items()}, limits.max_connections)
+        if NO_LIMIT < limits.max_leafnodes < len(account.leafnodes) + remote.leafnodes:
+            others = {peer: each.leafnodes for peer, each in reports.items()}
+            self._close_newest(_inbound_leafnodes(account), others, limits.max_leafnodes)
+
+    def _close_newest(self, ours: list[Connection], others: dict[ServerId, _Connections], limit: int) -> None:
+        ours = [each for each in ours if not each.closing]
+        room = limit - sum([each.count for each in others.values()])
+        newest_elsewhere = max([(each.newest, str(peer)) for peer, each in others.items()])
+        while ours and len(ours) > room and (ours[-1].started, str(self._notes.me)) > newest_elsewhere:
+            close_excess(self._engine, ours.pop())
+
+
+def _inbound_leafnodes(account: Account) -> list[Connection]:
+    return [each for each in account.leafnodes.values() if isinstance(each, Connection) and each.admitted is not None]
+
+
+def _read_report(body: Reader) -> _Report:
+    clients, leafnodes = _Connections(body.u64(), body.u64()), _Connections(body.u64(), body.u64())
+    report = _Report(clients, leafnodes, body.u64(), body.u64())
+    for _ in range(body.count()):
+        stream = body.text()
+        report.stream_bytes[stream] = body.u64()
+    return report
