@@ -17,6 +17,9 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final, Self, TypeAlias, final
 
+import pytest
+
+from refjs.conform.inprocess import in_process
 from refjs.conform.link import Arrival, Link, parse_url
 from refjs.conform.vector import Need, Operation
 from refjs.types.units import Nanos
@@ -241,6 +244,15 @@ class Disguised(Link):
 
     def close_all(self) -> None:
         self._link.close_all()
+
+
+def disguise_in_process(monkeypatch: pytest.MonkeyPatch, *changes: Change) -> None:
+    """Apply ``changes`` to the target ``in-process`` of the ``refjs conform`` command."""
+
+    def disguised(release: str) -> Callable[[], Link]:
+        return lambda: Disguised(in_process(release)(), *changes)
+
+    monkeypatch.setattr("refjs.conform.check_server.in_process", disguised)
 
 
 class _Listener(socketserver.ThreadingTCPServer):

@@ -1,0 +1,219 @@
+"""Feature levels: how tests are assigned to them, how the oracle detects them, and the scorecard."""
+
+from __future__ import annotations
+
+import json
+import re
+import sys
+from itertools import islice
+from pathlib import Path
+from typing import Any, Final
+from xml.etree import ElementTree as ET
+
+import pytest
+
+from refjs.cli.main import main
+from refjs.conform import corpus
+from refjs.conform.corpus import Profile
+from refjs.conform.deviation import Deviation
+from refjs.conform.hunting.hunt import Hunt
+from refjs.conform.hunting.scripts import Need, at_random
+from refjs.conform.inprocess import in_process
+from refjs.conform.levels import BASICS, Level, is_exclusive, level_of_vector, needed_by_trace, rank
+from refjs.conform.reports import generated
+from refjs.conform.run import BLOCKED, NO_LEVEL, Outcome, Report, Verdict
+from refjs.conform.scorecard import Result, scorecard_of
+from refjs.conform.selection import Selection
+from refjs.conform.survey import Survey, survey
+from refjs.conform.traces.builder import TraceBuilder
+from refjs.conform.traces.trace import Request
+from tests.conform import foreign
+from tests.conform.foreign import HARMFUL, NO_JETSTREAM, Change, Disguised, in_info, replacing, without_api
+
+ENTRIES: Final = {entry.path: entry for entry in corpus.read()}
+JETSTREAM: Final = set(Level) - {Level.CORE, Level.HEADERS, Level.AUTHENTICATION, Level.CLUSTERING}
+NO_HEADERS: Final = Change(in_info(lambda info: {**info, "headers": False}))
+
+
+def _survey(change: Change, *wanted: Level) -> Survey:
+    return survey(lambda: Disguised(in_process()(), change), wanted=wanted)
+
+
+@pytest.mark.parametrize(
+    ("path", "level"),
+    [
+        ("protocol/wildcards", Level.CORE),
+        ("protocol/no_responders", Level.HEADERS),
+        ("protocol/hpub_without_headers", Level.HEADERS),
+        ("configuration/accounts_apart", Level.AUTHENTICATION),
+        ("streams/purge", Level.STREAMS),
+        ("consumers/ack", Level.PULL_CONSUMERS),
+        ("recovery/push", Level.PUSH_CONSUMERS),
+        ("streams/direct_get", Level.KEY_VALUE),
+        ("buckets/read_object", Level.OBJECT_STORE),
+        ("streams/source", Level.MIRRORS),
+        ("clusters/limits", Level.CLUSTERING),
+        ("recovery/counter", Level.EXTENSIONS),
+    ],
+)
+def test_a_vector_belongs_to_the_highest_level_that_it_uses(path: str, level: Level) -> None:
+    """The level follows from the steps, not from the vector's directory."""
+    assert level_of_vector(ENTRIES[path].vector) is level
+
+
+def test_a_complete_server_has_every_level() -> None:
+    """Each level has a basic vector, and refjs passes all that it can run in process."""
+    found = _survey(Change())
+    assert (found.absent, found.broken) == (set(), [])
+    basics = [entry for entry in ENTRIES.values() if entry.area == BASICS]
+    assert found.split(basics)[0] == []
+    assert {level_of_vector(entry.vector) for entry in basics} == set(Level)
+
+
+@pytest.mark.parametrize(
+    ("change", "absent"),
+    [
+        (NO_HEADERS, {Level.HEADERS}),
+        (NO_JETSTREAM, {Level.STREAMS}),
+        (Change(inward=without_api("CONSUMER.")), {Level.PULL_CONSUMERS, Level.PUSH_CONSUMERS}),
+        (Change(inward=without_api("CONSUMER.MSG.NEXT.")), {Level.PULL_CONSUMERS}),
+        (Change(inward=replacing(rb'"deliver_subject"', b'"deliver_subjecx"')), {Level.PUSH_CONSUMERS}),
+        (Change(inward=without_api("DIRECT.GET.")), {Level.KEY_VALUE}),
+        (Change(inward=replacing(rb"Nats-Rollup: sub", b"Nats-Rollup: bus")), {Level.OBJECT_STORE}),
+        (Change(inward=replacing(rb'"mirror"', b'"mirrox"')), {Level.MIRRORS}),
+        (Change(inward=replacing(rb'"allow_msg_ttl"', b'"allow_msg_ttx"')), {Level.EXTENSIONS}),
+    ],
+    ids=lambda value: ",".join(sorted(value)) if isinstance(value, set) else "",
+)
+def test_a_missing_level_is_detected(change: Change, absent: set[Level]) -> None:
+    """A level that the server lacks is no failure, and none of its vectors runs."""
+    found = _survey(change)
+    assert (found.absent, found.broken) == (absent, [])
+    left, _ = found.split(ENTRIES.values())
+    assert absent.isdisjoint(level_of_vector(entry.vector) for entry in left)
+
+
+def test_an_announced_or_wanted_level_is_broken_rather_than_absent() -> None:
+    """Detection cannot hide a total failure of a level that INFO announces or that the user asks for."""
+    assert [each.name for each in _survey(Change(inward=without_api(""))).broken] == ["streams"]
+    found = _survey(Change(inward=without_api("DIRECT.GET.")), Level.KEY_VALUE)
+    assert (found.absent, [each.name for each in found.broken]) == (set(), ["key_value"])
+
+
+def test_a_broken_echo_blocks_only_the_vectors_that_rely_on_it() -> None:
+    """Vectors with two connections, and streams, are still tested."""
+    found = _survey(HARMFUL["inverted echo"])
+    left, decided = found.split(ENTRIES.values())
+    blocked = {each.entry.path for each in decided if each.reason == f"{BLOCKED}PRO-DLV-003/2"}
+    assert {"protocol/blanks_and_case", "protocol/split_bytes", "protocol/wildcards"} <= blocked
+    assert {"protocol/headers_dropped", "streams/purge"} <= {entry.path for entry in left}
+    assert not found.selection.is_empty
+
+
+def test_a_basic_finding_comes_first_in_its_level() -> None:
+    """Findings are ordered by level, and a missing STREAM.DELETE precedes the other findings about streams."""
+    paths = ["protocol/verbose", "basics/stream_delete", "streams/purge", "consumers/ack", "recovery/counter"]
+    findings = [Deviation(rules=[], title=path, vector=ENTRIES[path].vector.id) for path in paths]
+    assert [each.title for each in sorted(findings[::-1], key=rank)] == paths
+
+
+@pytest.mark.parametrize("level", sorted(JETSTREAM - {Level.STREAMS, Level.OBJECT_STORE} | {Level.HEADERS}))
+def test_random_traces_lose_only_what_the_server_lacks(level: Level) -> None:
+    """A random trace keeps most of its steps, and none of them needs the missing level."""
+    cases = [case for need in (Need.NOTHING, Need.TIME) for case in islice(at_random(need, 1), 4)]
+    reduced = list(Selection(frozenset({level})).of_random(cases))
+    assert any(level in needed_by_trace(case.trace) for case in cases)
+    assert all(level not in needed_by_trace(case.trace) for case in reduced)
+    assert sum(len(case.trace.steps) for case in reduced) > sum(len(case.trace.steps) for case in cases) / 2
+
+
+def test_a_consumer_is_kept_without_its_new_fields() -> None:
+    """Only the unsupported field is removed from a request."""
+    builder = TraceBuilder()
+    builder.ask("CONSUMER.CREATE.S.C", {"config": {"deliver_subject": "d", "pause_until": "x"}, "pedantic": True})
+    [case] = Selection(frozenset({Level.EXTENSIONS, Level.PULL_CONSUMERS})).of_random([builder.case("", "")])
+    [step] = case.trace.steps
+    assert isinstance(step, Request)
+    assert step.json == {"config": {"deliver_subject": "d"}}
+
+
+def test_a_hunt_plays_no_trace_that_asks_for_all_subjects() -> None:
+    """A stream on ``>`` would capture the messages of the traces that run beside it."""
+    builder = TraceBuilder()
+    builder.create(subjects=[">"])
+    assert is_exclusive(builder.trace())
+    assert list(Selection().of_generated([builder.case("", "")])) == []
+
+
+@pytest.fixture(name="core_only")
+def core_only_target(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make the target ``in-process`` a server without JetStream, and fail if any test is generated for it."""
+    foreign.disguise_in_process(monkeypatch, NO_JETSTREAM)
+    monkeypatch.setattr(generated, "choose", None)
+    monkeypatch.setattr(sys.modules[Hunt.__module__], "search", None)
+
+
+@pytest.mark.usefixtures("core_only")
+@pytest.mark.parametrize("command", ["run", "hunt"])
+def test_a_core_only_server_gets_a_short_scorecard(
+    command: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """The terminal, the Markdown file, the badge and the JSON report give the same score."""
+    files = {name: tmp_path / name for name in ("markdown", "badge", "json")}
+    assert main(["conform", command, "in-process", *(f"--{name}={path}" for name, path in files.items())]) == 0
+    shown = capsys.readouterr().out
+    assert len(shown.splitlines()) <= 24
+    [summary] = re.findall(r"Passed 2 of 11 levels and (\d+) of \1 applicable vectors \(100 %\)\.", shown)
+    assert f"{summary} of {summary} applicable" in files["markdown"].read_text()
+    assert "| streams | not supported |" in files["markdown"].read_text()
+    assert "2 of 11 levels, 100%" in "".join(ET.parse(files["badge"]).getroot().itertext())
+    reported = json.loads(files["json"].read_text())
+    results: dict[str, Any] = {row["level"]: row["result"] for row in reported["scorecard"]["levels"]}
+    assert {level for level, result in results.items() if result == "not supported"} == JETSTREAM
+    assert reported["deviations"] == []
+
+
+@pytest.mark.usefixtures("core_only")
+def test_a_wanted_level_must_be_there(capsys: pytest.CaptureFixture[str]) -> None:
+    """``--level`` limits the run to some levels, and fails it if the server lacks one of them."""
+    assert main(["conform", "run", "in-process", "--level", "headers"]) == 0
+    assert "Passed 1 of 1 levels" in capsys.readouterr().out
+    assert main(["conform", "run", "in-process", "--level", "headers,key-value"]) == 1
+    assert re.search(r"key-value\W+missing", capsys.readouterr().out)
+    assert main(["conform", "run", "in-process", "--level", "kv"]) == 2
+    assert "must be one or more of core, headers" in capsys.readouterr().err
+
+
+def _card_of(*verdicts: tuple[Verdict, str], target: str = "server") -> Report:
+    outcomes = [Outcome(ENTRIES["protocol/verbose"], verdict, reason) for verdict, reason in verdicts]
+    return Report(target, Profile("1", "1", frozenset()), outcomes)
+
+
+@pytest.mark.parametrize(
+    ("verdict", "reason", "result", "percent"),
+    [
+        (Verdict.DEVIATES, "", Result.PASS, 100),
+        (Verdict.SKIPPED, f"{NO_LEVEL}headers", Result.PASS, 100),
+        (Verdict.FAILED, "", Result.FAIL, 99),
+        (Verdict.EXPECTED, "known", Result.EXCUSED, 99),
+        (Verdict.SKIPPED, f"{BLOCKED}PRO-DLV-003/2", Result.BLOCKED, 99),
+    ],
+)
+def test_the_score_is_not_flattering(verdict: Verdict, reason: str, result: Result, percent: int) -> None:
+    """One failed, excused or blocked vector among a thousand keeps a level from passing and the score below 100."""
+    card = scorecard_of(_card_of(*[(Verdict.PASSED, "")] * 999, (verdict, reason)), [])
+    assert (card.rows[0].result, card.percent) == (result, percent)
+
+
+def test_a_finding_of_a_trace_fails_its_level() -> None:
+    """A level whose vectors all pass still fails if a hunt finds a bug in it."""
+    builder = TraceBuilder()
+    builder.create(mirror={"name": "O"})
+    card = scorecard_of(_card_of((Verdict.PASSED, "")), [Deviation(rules=[], title="", trace=builder.trace())])
+    assert [(row.level, row.result) for row in card.rows] == [(Level.CORE, Result.PASS), (Level.MIRRORS, Result.FAIL)]
+
+
+def test_the_name_of_a_server_stays_text_in_markdown() -> None:
+    """A target or a version cannot add links, HTML or lines to the Markdown file."""
+    text = scorecard_of(_card_of((Verdict.PASSED, ""), target="<b>[x](y)\n# z"), []).as_markdown()
+    assert "Server: \\<b\\>\\[x\\](y)\\\\n\\# z, version 1\n" in text
