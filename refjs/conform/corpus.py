@@ -15,7 +15,8 @@ from refjs.lazy_dataclass import dataclass
 VECTORS: Final = Path(__file__).parent / "vectors"
 NO_FEATURE: Final = "the server does not announce "
 OTHER_RELEASE: Final = "applies only to "
-"""The prefixes of the two messages that ``reason_to_skip`` can return."""
+"""The prefixes of two messages that ``reason_to_skip`` can return."""
+STANDALONE: Final = "not run: the vector applies only to a standalone server"
 _DIGITS: Final = re.compile(r"\d{1,9}")
 _LONGEST_VERSION: Final = 100
 
@@ -51,6 +52,8 @@ class Profile:
     version: str
     checked_as: str
     features: frozenset[str]
+    clustered: bool = False
+    """Whether the server is a member of a running cluster."""
 
 
 def read(files: Iterable[Path] | None = None, *, trusted: bool = False) -> list[Entry]:
@@ -93,14 +96,16 @@ def release_of(version: str) -> Release:
     return major, minor, patch
 
 
-def profile_of(info: dict[str, object], release: str | None = None) -> Profile:
+def profile_of(info: dict[str, object], release: str | None = None, *, clustered: bool = False) -> Profile:
     """Build a server's profile from its INFO object.
 
     If ``release`` is given, the server is checked against that release instead of the version in INFO.
     """
     version = str(info.get("version", ""))[:_LONGEST_VERSION]
     features = frozenset(name for name in ("headers", "jetstream", "auth_required") if info.get(name))
-    return Profile(version, release or meant_by(version), features)
+    members = info.get("connect_urls")
+    clustered |= isinstance(members, list) and len(members) > 1 and "cluster" in info
+    return Profile(version, release or meant_by(version), features, clustered)
 
 
 def reason_to_skip(vector: Vector, profile: Profile) -> str:
@@ -108,6 +113,8 @@ def reason_to_skip(vector: Vector, profile: Profile) -> str:
     missing = sorted(set(vector.features) - profile.features)
     if missing:
         return f"{NO_FEATURE}{' or '.join(missing)}"
+    if vector.standalone and profile.clustered:
+        return STANDALONE
     if vector.since is not None and release_of(profile.checked_as) < release_of(vector.since):
         return f"{OTHER_RELEASE}{vector.since} and later"
     if vector.until is not None and release_of(profile.checked_as) >= release_of(vector.until):

@@ -49,6 +49,9 @@ class Link(Protocol):
     encrypted: bool = False
     """Whether the connections use TLS."""
 
+    clustered: bool = False
+    """Whether the target lists several servers."""
+
     def credentials(self, _conn: str, /) -> Mapping[str, str]:
         """Return the credentials to send in CONNECT on an open connection, including any signature."""
         return self.login
@@ -97,6 +100,7 @@ class SocketLink(Link):
         self._access = access_of(url)
         self.login = self._access.login
         self.encrypted = self._access.tls is not None
+        self.clustered = len(self._access.addresses) > 1
         self._named: Mapping[str, Address] = {}
         self._signatures: dict[str, str] = {}
         self._greetings: dict[str, bytes] = {}

@@ -134,7 +134,7 @@ def probe(connect: LinkFactory, release: str | None = None) -> Profile:
             raise TargetError(f"The server refused the client ({refusal}). Check --tlscert and --tlskey.")
         if refusal and info.get(AUTH_REQUIRED):
             raise TargetError("The server requires a login. Pass --user and --password, --token, --nkey or --creds.")
-        return profile_of(info, release)
+        return profile_of(info, release, clustered=link.clustered)
     finally:
         _close(link)
 

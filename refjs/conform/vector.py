@@ -347,6 +347,7 @@ class Vector:
     until: str | None = None
     features: list[str] = field(default_factory=list)
     servers: list[str] = field(default_factory=list)
+    standalone: bool = False
     notes: str = ""
     steps: list[Step]
     cleanup: list[Step] = field(default_factory=list)
