@@ -28,13 +28,14 @@ from refjs.cluster.roster import Roster
 from refjs.engine.timers import Timer
 from refjs.subject.grammar import is_valid_literal
 from refjs.types.capability import Capability
+from refjs.types.log_line import Level
 from refjs.types.units import MILLISECOND, SECOND, Nanos, ServerId
 
-REPLY_TIMEOUT: Final[Nanos] = 250 * MILLISECOND
+REPLY_TIMEOUT: Final[Nanos] = 500 * MILLISECOND
 """How long a leader waits for the other servers to pause."""
-DRAIN_TIMEOUT: Final[Nanos] = 500 * MILLISECOND
+DRAIN_TIMEOUT: Final[Nanos] = SECOND
 """The time after which a leader starts the transfer even if it has not answered all requests."""
-PAUSE_TIMEOUT: Final[Nanos] = 2 * SECOND
+PAUSE_TIMEOUT: Final[Nanos] = 2500 * MILLISECOND
 """The longest pause, which covers ``DRAIN_TIMEOUT`` and a Raft leadership transfer that times out."""
 
 
@@ -142,7 +143,11 @@ class Handovers:
         has_started = False
         for name, departure in list(self._departures.items()):
             group = departure.group
-            if now >= departure.began + REPLY_TIMEOUT:
+            if departure.awaited and now >= departure.began + REPLY_TIMEOUT:
+                silent = ", ".join(departure.awaited)
+                self._logs.log(
+                    Level.WARN, f"JetStream group {name}: the leader steps down without a reply from {silent}"
+                )
                 departure.awaited.clear()
             is_paused = not any(self._roster.online(each, now) for each in departure.awaited)
             if group.dropped:
@@ -150,7 +155,11 @@ class Handovers:
                 self._announce_resume(name, now)
             elif not group.raft.leads():
                 del self._departures[name]
-            elif now >= departure.began + DRAIN_TIMEOUT or (is_paused and self._is_drained(group, now)):
+            elif (is_drained := is_paused and self._is_drained(group, now)) or now >= departure.began + DRAIN_TIMEOUT:
+                if not is_drained:
+                    self._logs.log(
+                        Level.WARN, f"JetStream group {name}: the leader steps down with requests in progress"
+                    )
                 del self._departures[name]
                 group.raft.transfer(departure.successor, now)
                 group.touch()

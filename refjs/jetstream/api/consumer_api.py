@@ -66,7 +66,7 @@ class ConsumerApi:
         if error is not None:
             request.refuse(error)
             return
-        stream = request.find_stream()
+        stream = self._led_stream(request)
         if stream is None:
             return
         if self._comes_too_soon(stream, asked.config):
@@ -261,7 +261,7 @@ class ConsumerApi:
         if isinstance(until, ApiError):
             request.refuse(until)
             return
-        stream = request.find_stream()
+        stream = self._led_stream(request)
         if stream is None:
             return
         if stream.pending_changes.busy(request.tokens[1]):
@@ -286,6 +286,15 @@ class ConsumerApi:
             stream.propose(CreateConsumer(name, encode_config(config), stream.timestamp()), answer)
 
     # -- lookup ---------------------------------------------------------------------------------------------------
+
+    def _led_stream(self, request: ApiRequest) -> StreamHost | None:
+        """Return the request's stream, or refuse a request that was queued until this server lost the leadership."""
+        name = request.tokens[0]
+        stream = self._streams.hosts.get(name)
+        if stream is not None and stream.leading:
+            return stream
+        request.refuse(table.CLUSTER_NOT_AVAIL if name in self._streams.assignments else table.STREAM_NOT_FOUND)
+        return None
 
     def _consumer(self, request: ApiRequest) -> ConsumerHost | None:
         if not is_empty_request(request.body):

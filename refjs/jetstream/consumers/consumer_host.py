@@ -99,9 +99,10 @@ class PendingChanges:
             self._waiting.popleft()()
 
     def clear(self) -> None:
-        """Drop all changes and queued requests because this server is no longer the leader."""
+        """Drop all changes because this server is no longer the leader, and let the queued requests be refused."""
         self._in_flight.clear()
-        self._waiting.clear()
+        while self._waiting:
+            self._waiting.popleft()()
 
 
 class StreamGroup(ABC):

@@ -18,8 +18,8 @@ from refjs.account.config import (
 )
 from refjs.cluster import paused_input
 from refjs.cluster.events import PeerFound, Retiring
-from refjs.cluster.handover import PAUSE_TIMEOUT, REPLY_TIMEOUT
-from refjs.cluster.messages import HandoverNotice, HandoverStage, PeerMessage
+from refjs.cluster.handover import DRAIN_TIMEOUT, PAUSE_TIMEOUT, REPLY_TIMEOUT
+from refjs.cluster.messages import GroupMessage, HandoverNotice, HandoverStage, PeerMessage
 from refjs.types.capability import REQUIRED_CAPABILITIES
 from refjs.types.units import MILLISECOND, SECOND, ServerId
 from refjs.wire import headers
@@ -231,6 +231,23 @@ def test_a_pause_ends_if_too_much_input_waits(net: ClusterNet, monkeypatch: pyte
     assert client.store("s.x", timeout=100 * MILLISECOND) is None
     block = headers.build(b"", [(b"Padding", b"x" * 10_000)])
     assert client.request("s.x", block=block, timeout=100 * MILLISECOND) is not None
+
+
+@pytest.mark.req("CLU-PUB-009", "ERR-10008")
+def test_a_queued_request_is_refused_if_the_leader_cannot_finish(net: ClusterNet) -> None:
+    """A request that still waits for an earlier change when the transfer starts is refused and never applied."""
+    client = net.connect(net.leader(STREAM), "A")
+    net.loses = lambda _source, _target, message: isinstance(message, GroupMessage) and STREAM in message.group
+    asked = [client.ask(f"$JS.API.CONSUMER.CREATE.S.{name}", json.dumps(_consumer(name)).encode()) for name in "xy"]
+    client.ask("$JS.API.STREAM.LEADER.STEPDOWN.S")
+    net.run(DRAIN_TIMEOUT + MILLISECOND)
+    answer = client.answer(asked[1])
+    assert answer is not None
+    assert json.loads(answer.payload)["error"]["err_code"] == 10008
+    assert any("steps down with requests in progress" in line.text for _, line in net.lines)
+    net.loses = lambda _source, _target, _message: False
+    net.run(20 * SECOND)
+    assert client.api("CONSUMER.INFO.S.y")["error"]["err_code"] == 10014
 
 
 @pytest.mark.req("CLU-PUB-009")
