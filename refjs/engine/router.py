@@ -21,6 +21,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, TypeAlias, final
 
 from refjs.account.account import Account
+from refjs.account.closed_counts import Tally
 from refjs.account.route import AccountReceivers, Route
 from refjs.account.subscription import AccountLink, Subscription
 from refjs.engine.connection import Connection
@@ -269,6 +270,8 @@ class Router:
         self.dirty: list[Connection] = []
         self.routed: list[RouteTo] = []
         """The messages to forward to subscribers on other servers."""
+        self.route_traffic: dict[str, Tally] = {}
+        """The messages that were sent to and received from other servers, by account (EVT-MON-012)."""
         self._rng = rng
         self.posts: list[_Post] = []
         """The messages that the next call to ``deliver_posts`` will publish."""
@@ -386,6 +389,9 @@ class Router:
     def receive_routed(self, account: Account, routed: RouteTo) -> None:
         """Deliver a message from another server to local subscribers and to one member of each listed queue group."""
         message = routed.message
+        traffic = self._route_traffic_of(account.name)
+        traffic.in_msgs += 1
+        traffic.in_bytes += len(message.body)
         route = account.route(message.target)
         if not route.spreads:  # all subscriptions are local, and none is in a queue group
             for subscription in route.plain:
@@ -429,7 +435,17 @@ class Router:
     def take_routed(self) -> list[RouteTo]:
         """Return and clear the messages to forward to other servers."""
         routed, self.routed = self.routed, []
+        for each in routed:
+            traffic = self._route_traffic_of(each.account)
+            traffic.out_msgs += 1
+            traffic.out_bytes += len(each.message.body)
         return routed
+
+    def _route_traffic_of(self, account: str) -> Tally:
+        traffic = self.route_traffic.get(account)
+        if traffic is None:
+            traffic = self.route_traffic[account] = Tally()
+        return traffic
 
     # -- delivering -----------------------------------------------------------------------------------------------
 

@@ -3,12 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Final
 
 import pytest
+from hypothesis import Phase, settings
 
-from tests.differential.layouts.catalogue import FAMILIES, LAYOUTS, Layout, chosen, marks_of
+from tests.differential.layouts.catalogue import FAMILIES, LAYOUTS, STANDALONE, Layout, chosen, marks_of
 from tests.differential.layouts.pool import Pool, Servers
 from tests.released_server import followed
+
+_SETTINGS: Final = "_hypothesis_internal_use_settings"
 
 
 @pytest.fixture(scope="package", autouse=True)
@@ -55,6 +59,13 @@ def _pool() -> Iterator[Pool]:
 
 
 @pytest.fixture
-def servers(layout: Layout, _pool: Pool) -> Servers:
-    """Starts nats-server and refjs in the test's layout."""
+def servers(layout: Layout, _pool: Pool, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Servers:
+    """Starts nats-server and refjs in the test's layout.
+
+    With several servers an example takes much longer, so a Hypothesis test gets few examples and does not shrink them.
+    """
+    own = getattr(request.function, _SETTINGS, None)
+    if own is not None and layout != STANDALONE:
+        fewer = settings(own, max_examples=max(own.max_examples // 10, 3), phases=(Phase.explicit, Phase.generate))
+        monkeypatch.setattr(request.function, _SETTINGS, fewer)
     return Servers(layout, _pool)

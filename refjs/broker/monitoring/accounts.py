@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from refjs.account.account import Account
+from refjs.account.closed_counts import Tally
 from refjs.account.config import (
     AccountConfig,
     MapTarget,
@@ -170,17 +171,17 @@ def account_figures(source: PageSource, account: Account, members: Members | Non
     leaves = [link.connection for link in source.leaves(account)]
     clients = total(account.tally, source.connections_of(account))
     leafnodes = total(account.leaf_tally, leaves)
-    everybody = plus(clients, leafnodes)
+    routes = source.engine.router.route_traffic.get(account.name) or Tally()
+    everybody = plus(plus(clients, leafnodes), routes)
     members.text("acc", account.name)
     members.text("name", account.tag)
     members.number("conns", len(account.connections))
     members.number("leafnodes", len(leaves))
     members.number("total_conns", len(account.connections) + len(leaves))
     members.number("num_subscriptions", len(account))
-    of_leafs = _traffic(leafnodes.out_msgs, leafnodes.out_bytes)
-    members.raw("sent", _by_kind(_traffic(everybody.out_msgs, everybody.out_bytes), of_leafs))
-    of_leafs = _traffic(leafnodes.in_msgs, leafnodes.in_bytes)
-    members.raw("received", _by_kind(_traffic(everybody.in_msgs, everybody.in_bytes), of_leafs))
+    kinds = (everybody, routes, leafnodes)
+    members.raw("sent", _by_kind([_traffic(each.out_msgs, each.out_bytes) for each in kinds]))
+    members.raw("received", _by_kind([_traffic(each.in_msgs, each.in_bytes) for each in kinds]))
     members.number("slow_consumers", clients.slow_consumers + leafnodes.slow_consumers)
     return members
 
@@ -189,7 +190,7 @@ def _traffic(msgs: int, size: int) -> str:
     return f'{{"msgs":{msgs},"bytes":{size}}}'
 
 
-def _by_kind(everybody: str, leafnodes: str) -> str:
+def _by_kind(traffic: list[str]) -> str:
     """Return the total traffic as JSON, with a breakdown for gateways, routes and leaf nodes."""
-    none = _traffic(0, 0)
-    return f'{everybody[:-1]},"gateways":{none},"routes":{none},"leafs":{leafnodes}}}'
+    everybody, routes, leafnodes = traffic
+    return f'{everybody[:-1]},"gateways":{_traffic(0, 0)},"routes":{routes},"leafs":{leafnodes}}}'

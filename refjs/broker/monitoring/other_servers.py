@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import Final, final
 
+from refjs.account.subscription import Subscription
 from refjs.broker.leafnodes.leafnode_link import LeafLink
 from refjs.broker.monitoring.page_options import PageOptions
 from refjs.broker.monitoring.page_source import PageSource, span
@@ -70,17 +71,18 @@ def _leaf(link: LeafLink, *, subs: bool) -> str:
 def routez(source: PageSource, given: PageOptions) -> str:
     """Return the ``/routez`` page of cluster routes (EVT-MON-014). Raise ``BadOptionError`` for an invalid option."""
     shows_subjects = given.flag("subs")
+    details = given.wants_details()
     routes = source.process.routes()
     members = Members()
     members.text("server_id", source.server_id)
     members.text("server_name", source.engine.options.server_name)
     members.time("now", source.engine.now)
     members.number("num_routes", len(routes))
-    members.raw("routes", array([_route(source, route, subs=shows_subjects) for route in routes]))
+    members.raw("routes", array([_route(source, route, subs=shows_subjects, details=details) for route in routes]))
     return members.done()
 
 
-def _route(source: PageSource, route: RouteView, *, subs: bool) -> str:
+def _route(source: PageSource, route: RouteView, *, subs: bool, details: bool) -> str:
     now = source.engine.now
     members = Members()
     members.number("rid", route.number)
@@ -100,11 +102,24 @@ def _route(source: PageSource, route: RouteView, *, subs: bool) -> str:
     members.number("out_msgs", route.out_msgs)
     members.number("in_bytes", route.in_bytes)
     members.number("out_bytes", route.out_bytes)
-    theirs = [each for account in source.accounts() for each in account.subscriptions() if each.peer == route.name]
+    theirs = [(one.name, each) for one in source.accounts() for each in one.subscriptions() if each.peer == route.name]
     members.number("subscriptions", len(theirs))
-    if subs and theirs:
-        members.raw("subscriptions_list", string_array([each.subject.decode(errors="replace") for each in theirs]))
+    if details and theirs:
+        members.raw("subscriptions_list_detail", array([_route_detail(name, each, route) for name, each in theirs]))
+    elif subs and theirs:
+        members.raw("subscriptions_list", string_array([each.subject.decode(errors="replace") for _, each in theirs]))
     members.text("compression", "off")
+    return members.done()
+
+
+def _route_detail(account: str, subscription: Subscription, route: RouteView) -> str:
+    subject, queue = subscription.subject.decode(errors="replace"), subscription.queue.decode(errors="replace")
+    members = Members()
+    members.text("subject", subject)
+    members.some_text("qgroup", queue)
+    members.text("sid", f"R {account} {subject} {queue}" if queue else f"R {account} {subject}")
+    members.number("msgs", subscription.delivered)
+    members.number("cid", route.number)
     return members.done()
 
 

@@ -12,9 +12,9 @@ from refjs.account.subscription import Subscription
 from refjs.broker.monitoring.events import SystemEvents
 from refjs.broker.monitoring.page_source import PageSource
 from refjs.broker.monitoring.server_info import ServerDescription
+from refjs.broker.monitoring.subscriber_count import SubscriberCount
 from refjs.engine.accounts import AccountWatcher
 from refjs.engine.events import Reload
-from refjs.subject.grammar import is_valid_literal
 from refjs.types.json_members import Members
 from refjs.types.json_text import quote
 from refjs.types.message import Message
@@ -59,7 +59,7 @@ class SystemRequests(AccountWatcher):
         self._serve(self._system, of_server, self._of_server)
         self._serve(self._system, [f"$SYS.REQ.ACCOUNT.*.{kind}" for kind in _OF_ACCOUNTS], self._of_account)
         self._serve(self._system, [every], self._ping)
-        self._serve(self._system, ["$SYS.DEBUG.SUBSCRIBERS"], self._subscribers)
+        SubscriberCount(source.engine)
         self._purges = False
         if source.jetstream is not None:
             self.serve_purges()
@@ -248,16 +248,6 @@ class SystemRequests(AccountWatcher):
         for name in [] if streams is None else list(streams.assignments):
             jetstream.propose(RemoveStream(tokens[-1], name))
         self._send(account, reply, '{"type":"io.nats.jetstream.api.v1.account_purge_response","initiated":true}')
-
-    def _subscribers(self, account: Account, _tokens: list[str], reply: Subject, body: bytes) -> None:
-        """Respond with the number of client subscriptions on a subject, optionally in a queue group (EVT-REQ-006)."""
-        words = body.split()
-        count = 0
-        if words and is_valid_literal(words[0]):
-            route = account.route(words[0])
-            members = [m for group in route.groups for m in group] if len(words) > 1 else route.plain
-            count = sum([m.client is not None and m.queue == b"".join(words[1:]) for m in members])
-        self._send(account, reply, str(count))
 
 
 @final

@@ -67,8 +67,7 @@ def _add_figures(members: Members, source: PageSource) -> None:
     """Add the process's resource usage and the connection statistics to ``members``."""
     process, facts = source.process.figures(), source.process.facts()
     sums = _sums(source)
-    leafnodes = total(source.clients.closed.leaf_tally, [link.connection for link in source.leaves()])
-    everybody = plus(sums, leafnodes)
+    everybody = _with_other_servers(source, sums)
     routes = source.process.routes()
     members.number("mem", process.memory)
     members.number("cores", facts.cores)
@@ -114,6 +113,14 @@ def _add_configuration(members: Members, source: PageSource, facts: ServerFacts)
 
 def _sums(source: PageSource) -> Tally:
     return total(source.clients.closed.tally, source.connections())
+
+
+def _with_other_servers(source: PageSource, clients: Tally) -> Tally:
+    """Return the sum of the traffic of ``clients``, leaf node connections and routes."""
+    everybody = plus(clients, total(source.clients.closed.leaf_tally, [link.connection for link in source.leaves()]))
+    for routed in source.engine.router.route_traffic.values():
+        everybody = plus(everybody, routed)
+    return everybody
 
 
 # -- JetStream -------------------------------------------------------------------------------------------------------
@@ -206,14 +213,15 @@ def statsz(source: PageSource) -> str:
     members.raw("cpu", ratio(process.cpu, _TENTHS))
     members.number("connections", len(source.connections()))
     members.number("total_connections", sums.connections)
-    members.number(
-        "active_accounts", sum([bool(account.connections or account.leafnodes) for account in source.accounts()])
-    )
+    system = source.engine.accounts.system  # always active, because the server itself uses it
+    active = [each for each in source.accounts() if each.connections or each.leafnodes or each is system]
+    members.number("active_accounts", len(active))
     members.number("subscriptions", sum([len(account) for account in source.accounts()]))
-    for name in ("sent", "sent_to_clients"):
-        members.raw(name, f'{{"msgs":{sums.out_msgs},"bytes":{sums.out_bytes}}}')
-    for name in ("received", "received_from_clients"):
-        members.raw(name, f'{{"msgs":{sums.in_msgs},"bytes":{sums.in_bytes}}}')
+    everybody = _with_other_servers(source, sums)
+    for name, tally in (("sent", everybody), ("sent_to_clients", sums)):
+        members.raw(name, f'{{"msgs":{tally.out_msgs},"bytes":{tally.out_bytes}}}')
+    for name, tally in (("received", everybody), ("received_from_clients", sums)):
+        members.raw(name, f'{{"msgs":{tally.in_msgs},"bytes":{tally.in_bytes}}}')
     members.number("slow_consumers", sums.slow_consumers)
     routes = source.process.routes()
     members.some_raw("routes", array([_route(route) for route in routes]) if routes else "")

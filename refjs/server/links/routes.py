@@ -245,7 +245,12 @@ class Routes:
 
     def views(self) -> list[RouteView]:
         """Return the monitoring data for the active routes."""
-        return [route.view() for route in self._links.values()]
+        # As in nats-server, a route to a configured server counts as solicited, even if that server dialed first.
+        configured = {each.theirs.server_id for each in self._remotes.values() if each.configured and each.theirs}
+        views = [route.view() for route in self._links.values()]
+        return [
+            replace(each, solicited=True, configured=True) if each.server_id in configured else each for each in views
+        ]
 
     # -- called by connections (``refjs.server.connection.Host``) --------------------------------------------------
 

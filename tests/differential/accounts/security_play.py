@@ -313,6 +313,9 @@ def _in_layout(servers: Servers, build: Callable[[], Script]) -> tuple[Outcome, 
 
     def run(deployment: Deployment) -> Outcome:
         outcome = _on_port(script, deployment.port, deployment.reload)
+        # nats-server sends its first PING after two seconds (docs/divergences.md), and a script may last that long here.
+        received = [(name, [frame for frame in frames if frame != "PING"]) for name, frames in outcome.received]
+        outcome.received = [(name, frames) for name, frames in received if frames != ["PONG"]]
         errors = [line for server in deployment.servers.values() for line in _errors(server.log) if " - cid:" in line]
         outcome.log = [_without_name(line) for line in errors if script.log]
         return outcome

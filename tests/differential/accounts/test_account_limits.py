@@ -4,17 +4,21 @@ from __future__ import annotations
 
 import json
 import re
+import time
 from typing import Final, TypeAlias
 
 import pytest
 
-from tests.differential.layouts.deployment import Deployment
-from tests.differential.layouts.pool import Servers
-from tests.support.requester import Json, Requester
+from tests.differential.layouts.pool import Servers, connected
+from tests.support.requester import Json
 
 pytestmark = pytest.mark.peer
 
 Step: TypeAlias = tuple[str, bytes, bytes]
+
+_TIME: Final = re.compile(r'"(?!0001)\d{4}-\d\d-\d\dT[0-9:.]+Z"')
+_USAGE_SECONDS: Final = 2.0
+"""The servers of a nats-server cluster exchange their usage every 1.5 seconds."""
 
 BIG: Final = b"x" * 600
 INFO: Final[Step] = ("$JS.API.INFO", b"", b"")
@@ -89,17 +93,16 @@ BATCHES: Final = [
 ]
 
 
-def answers(server: Deployment, steps: list[Step]) -> list[str]:
-    """Return what the server answers to each step, and to the question what it has counted."""
-    with Requester((server.host, server.port)) as requester:
-        said = [requester.request(subject, body, block).decode() for subject, body, block in [*steps, INFO]]
-    return [re.sub(r'"(?!0001)\d{4}-\d\d-\d\dT[0-9:.]+Z"', '"TIME"', text) for text in said]
-
-
 def judge(servers: Servers, config: str, steps: list[Step]) -> None:
-    """Play the steps on both servers with the same configuration."""
-    with servers.pair(config, jetstream=False) as (real, ours):
-        assert answers(ours, steps) == answers(real, steps)
+    """Run the steps on both sides with the same configuration, and then ask for the account's usage."""
+    with servers.pair(config, jetstream=False) as pair, connected(pair) as both:
+        said = [[requester.request(*step) for step in steps] for requester in both]
+        if servers.layout.hubs > 1:
+            time.sleep(_USAGE_SECONDS)
+        for answers, requester in zip(said, both, strict=True):
+            answers.append(requester.request(*INFO))
+    real, ours = ([_TIME.sub('"TIME"', answer.decode()) for answer in answers] for answers in said)
+    assert ours == real
 
 
 @pytest.mark.req("STR-ACC-001", "STR-ACC-002", "STR-BAT-017", "STR-CFG-042", "STR-UPD-009", "STR-LIM-012", "CFG-JS-003")

@@ -13,6 +13,8 @@ from typing import Final
 
 import pytest
 
+from refjs.types.profile import DEFAULT
+
 
 class Auth(StrEnum):
     """How the servers authenticate the users of a test's configuration."""
@@ -99,15 +101,17 @@ FAMILIES: Final = ("standalone", "cluster", "operator", "callout", "leaf")
 def chosen(test: str, families: Sequence[str] = FAMILIES, ci: str = "") -> list[Layout]:
     """Return the layouts of ``families`` on which the test named ``test`` runs.
 
-    By default the test gets one layout of each family, which depends on its name, so that the tests together cover all
-    layouts. It also gets the layout named ``ci``. ``REFJS_LAYOUTS`` replaces that choice with a comma-separated list
-    of globs.
+    By default the test gets the standalone layout, one cluster layout and one leaf node layout. The choice depends on
+    the name, so that the tests together cover all layouts. The test also gets the layout named ``ci``.
+    ``REFJS_LAYOUTS`` replaces this choice with a comma-separated list of globs.
     """
     suitable = [layout for layout in LAYOUTS if layout.family in families]
     if globs := os.environ.get("REFJS_LAYOUTS"):
         return [layout for layout in suitable if any(fnmatchcase(layout.name, glob) for glob in globs.split(","))]
-    members = {family: [layout for layout in suitable if layout.family == family] for family in families}
-    picked = [among[zlib.crc32(f"{family} {test}".encode()) % len(among)] for family, among in members.items()]
+    clusters = [layout for layout in suitable if layout != STANDALONE and not layout.leaves]
+    with_leaves = [layout for layout in suitable if layout.leaves]
+    number = zlib.crc32(test.encode())
+    picked = [STANDALONE, *(among[number % len(among)] for among in (clusters, with_leaves) if among)]
     return [layout for layout in suitable if layout in picked or layout.name == ci]
 
 
@@ -115,4 +119,4 @@ def marks_of(layout: Layout, ci: str = "") -> list[pytest.MarkDecorator]:
     """Return the marks of a test in ``layout``. CI runs the standalone layout and the layout named ``ci``."""
     if layout == STANDALONE:
         return []
-    return [pytest.mark.peer("2.15.3"), pytest.mark.long if layout.name == ci else pytest.mark.slow]
+    return [pytest.mark.peer(DEFAULT.release), pytest.mark.long if layout.name == ci else pytest.mark.slow]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import re
 from collections.abc import Iterator
 from typing import Final
 
@@ -17,6 +18,22 @@ from tests.differential.test_system_requests import ABOUT_ACCOUNTS, CONFIG, OF_S
 
 pytestmark = pytest.mark.layouts("cluster", "operator", "callout", "leaf")
 
+_TRAFFIC: Final = r"(sent|received|in_|out_).*"
+_BY_TYPE: Final = re.compile(
+    "|".join(
+        (
+            # These depend on the ports, on the moment, or on the number of requests that the harness has made.
+            r".*\.(cluster_port|urls\[\]|rid|active|last_seen|pending|pending_size|http_req_stats\..*)",
+            # These include the servers' own messages and subscriptions (docs/divergences.md, "Monitoring").
+            rf".*(VARZ.*\.data|statsz|varz.*\[\]|routes\[\])\.(subscriptions|{_TRAFFIC})",
+            r".*\.(wal|snapshot)\..*|.*\.(committed|applied|pindex|term|pterm|last_replicated_index)",
+            # These include the responses to earlier requests of the test, whose sizes vary.
+            r"\.\$SYS.*\.(connections\[\]\.out_(bytes|msgs)|subscriptions_list_detail\[\]\.msgs)",
+        )
+    )
+)
+"""The paths of the fields of which only the type is compared."""
+
 
 def differences(real: Json, ours: Json, path: str = "") -> Iterator[str]:
     """Yield one line for each field in which two JSON values differ."""
@@ -26,7 +43,7 @@ def differences(real: Json, ours: Json, path: str = "") -> Iterator[str]:
     elif isinstance(real, list) and isinstance(ours, list) and len(real) == len(ours):
         for one, other in zip(real, ours, strict=True):
             yield from differences(one, other, f"{path}[]")
-    elif real != ours:
+    elif type(real) is not type(ours) or (real != ours and not _BY_TYPE.fullmatch(path)):
         yield f"{path}: nats-server {str(real)[:150]}, refjs {str(ours)[:150]}"
 
 
@@ -38,7 +55,9 @@ def _assert_same(real: Json, ours: Json) -> None:
 @contextlib.contextmanager
 def _clients(deployment: Deployment, *users: str) -> Iterator[list[SystemClient]]:
     with contextlib.ExitStack() as stack:
-        yield [stack.enter_context(contextlib.closing(SystemClient(deployment.port, user, name=user))) for user in users]
+        yield [
+            stack.enter_context(contextlib.closing(SystemClient(deployment.port, user, name=user))) for user in users
+        ]
 
 
 def _answers(client: SystemClient, subject: str, body: str = "") -> Json:
@@ -64,7 +83,13 @@ def _requests(deployment: Deployment, user: str, requests: list[tuple[str, str]]
 REQUESTS: Final = {
     "servers": ("sys", [(f"$SYS.REQ.SERVER.PING{kind}", body) for kind, body in OF_SERVER]),
     "accounts": ("sys", [(f"$SYS.REQ.ACCOUNT.{name}.{kind}", body) for name, kind, body in ABOUT_ACCOUNTS]),
-    "own": ("a", [(f"$SYS.REQ.{kind}", "") for kind in ("USER.INFO", "ACCOUNT.PING.CONNZ", "SERVER.PING.CONNZ", "ACCOUNT.PING.STATZ", "SERVER.PING")]),
+    "own": (
+        "a",
+        [
+            (f"$SYS.REQ.{kind}", "")
+            for kind in ("USER.INFO", "ACCOUNT.PING.CONNZ", "SERVER.PING.CONNZ", "ACCOUNT.PING.STATZ", "SERVER.PING")
+        ],
+    ),
     "system": ("sys", [("$SYS.REQ.USER.INFO", ""), ("$SYS.DEBUG.SUBSCRIBERS", "foo.1"), ("$JS.API.INFO", "")]),
     "count": ("a", [("$SYS.DEBUG.SUBSCRIBERS", "foo.1"), ("$SYS.DEBUG.SUBSCRIBERS", "bar")]),
 }
@@ -90,7 +115,9 @@ def _events(deployment: Deployment) -> Json:
         watcher.flush()
         events: dict[str, list[Json]] = {}
         for subject, event in watcher.messages:
-            events.setdefault(f"{_sender(event)} {'.'.join(word for word in subject.split('.') if word[0] != 'N')}", []).append(event)
+            events.setdefault(
+                f"{_sender(event)} {'.'.join(word for word in subject.split('.') if word[0] != 'N')}", []
+            ).append(event)
         return dict(events)
 
 
@@ -105,7 +132,11 @@ def _pages(deployment: Deployment) -> Json:
     with _clients(deployment, "a", "a") as (subscriber, publisher):
         subscriber.subscribe("foo.*")
         publisher.publish("foo.1", "12345")
-        return {path: [deployment.page(name, path.replace("$G", "A")) for name in deployment.servers] for path in PAGES if "callback" not in path}
+        return {
+            path: [deployment.page(name, path.replace("$G", "A")) for name in deployment.servers]
+            for path in PAGES
+            if "callback" not in path
+        }
 
 
 def test_monitoring_pages(servers: Servers) -> None:
