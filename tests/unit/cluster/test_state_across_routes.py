@@ -1,0 +1,78 @@
+"""Counters and client details that must be right although a message crosses a route."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import pytest
+
+from refjs.cluster.events import PeerFound
+from refjs.types.capability import Capability
+from refjs.types.units import SECOND, ServerId
+from tests.support.cluster_net import Client, ClusterNet, cluster
+from tests.unit.cluster.test_advisories import SECURITY
+
+
+def _page(net: ClusterNet, admin: Client, subject: str, server: str, **options: object) -> Any:  # noqa: ANN401 - JSON
+    inbox = admin.ask(subject, json.dumps({"server_name": server, **options}).encode())
+    net.run(SECOND // 10)
+    answer = admin.answer(inbox)
+    assert answer is not None
+    return json.loads(answer.payload)
+
+
+@pytest.mark.req("EVT-MON-012")
+def test_routed_messages_are_counted() -> None:
+    """A message that crosses a route counts as sent on one server and as received on the other."""
+    net = cluster(security=SECURITY)
+    publisher, subscriber, admin = net.connect("n1", "a"), net.connect("n2", "a"), net.connect("n3", "s")
+    subscriber.sub("x")
+    net.run(SECOND)
+    publisher.pub("x", b"12345")
+    net.run(SECOND)
+    one, none = {"msgs": 1, "bytes": 5}, {"msgs": 0, "bytes": 0}
+    for server, sent, received in (("n1", one, none), ("n2", none, one)):
+        (figures,) = _page(net, admin, "$SYS.REQ.ACCOUNT.A.STATZ", server)["data"]["account_statz"]
+        assert (figures["sent"]["routes"], figures["received"]["routes"]) == (sent, received)
+        assert (figures["sent"]["msgs"], figures["received"]["msgs"]) == (1, 1)
+    statsz = _page(net, admin, "$SYS.REQ.SERVER.PING", "n2")["statsz"]
+    assert statsz["received"]["msgs"] > statsz["received_from_clients"]["msgs"] == 0
+    assert statsz["active_accounts"] == 2, "the system account is always active"
+
+
+@pytest.mark.req("EVT-REQ-006")
+@pytest.mark.parametrize("silent", [False, True])
+def test_subscribers_are_summed_over_the_cluster(*, silent: bool) -> None:
+    """A request gets one response, with the sum of the servers that respond in time."""
+    net = cluster(security=SECURITY)
+    for server in ("n1", "n2", "n2", "n3"):
+        net.connect(server, "s").sub("x.*")
+    admin = net.connect("n1", "s")
+    admin.sub("counted")
+    net.run(SECOND)
+    if silent:
+        net.isolate("n3")
+    admin.pub("$SYS.DEBUG.SUBSCRIBERS", b"x.1", "counted")
+    net.run(SECOND)
+    assert admin.take() == [b"3" if silent else b"4"]
+
+
+@pytest.mark.req("EVT-ADV-001", "EVT-GEN-006")
+@pytest.mark.parametrize("old_leader", [False, True])
+def test_the_audit_names_a_client_of_another_server(*, old_leader: bool) -> None:
+    """The server that responds to a request reports its client, unless it is too old to be sent the details."""
+    net = cluster(security=SECURITY)
+    follower = net.followers()[0]
+    if old_leader:
+        net.step(follower, PeerFound(ServerId(net.leader()), frozenset({Capability.STORE_FORMAT_4})))
+    client, listener = net.connect(follower, "a"), net.connect(follower, "a")
+    listener.sub("$JS.EVENT.ADVISORY.API")
+    net.run(SECOND)
+    client.api("STREAM.NAMES")
+    net.run(SECOND)
+    (audit,) = map(json.loads, listener.take())
+    assert audit["server"] == net.leader()
+    details = audit.get("client", {})
+    assert (details.get("user"), details.get("server")) == ((None, None) if old_leader else ("a", follower))
+    assert old_leader or details["cluster"]
