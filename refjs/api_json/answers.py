@@ -100,9 +100,11 @@ def pub_refusal(stream: str, error: ApiError) -> bytes:
 # -- streams ---------------------------------------------------------------------------------------------------------
 
 
-def stream_create(info: StreamInfo, profile: Profile) -> bytes:
+def stream_create(info: StreamInfo, profile: Profile, *, did_create: bool = True) -> bytes:
     """Encode the response to a STREAM.CREATE request (STR-CRT-002)."""
-    return _answer("stream_create_response", f',{_stream(info, profile)},"did_create":true')
+    return _answer(
+        "stream_create_response", f",{_stream(info, profile)}" + (',"did_create":true' if did_create else "")
+    )
 
 
 def stream_restored(info: StreamInfo, profile: Profile) -> bytes:

@@ -49,6 +49,7 @@ _MEMBERS_FINAL: Final = 10
 _ABANDONED: Final = 11
 _HANDOVER: Final = 12
 _ACCOUNT_NOTE: Final = 13
+_ROUTE_WITH_CLIENT: Final = 19  # requires ``Capability.API_CLIENT``
 # The following forms require ``Capability.MESSAGE_ORIGIN``.
 _ROUTE_FROM_LEAF: Final = 20
 _ROUTE_TRACED: Final = 21
@@ -84,7 +85,7 @@ class LastTarget:
 def encode(message: PeerMessage, last_target: LastTarget | None = None) -> bytes:
     """Return the canonical encoding of ``message``. Reusing ``last_target`` across calls speeds up encoding."""
     if isinstance(message, RouteTo):
-        if message.leaf_cluster or message.traced is not None:
+        if message.leaf_cluster or message.client or message.traced is not None:
             return _encode_with_origin(message, last_target or LastTarget())
         return _encode_routed(message, last_target or LastTarget())
     out = Writer()
@@ -258,8 +259,8 @@ def _read(reader: Reader, last_target: LastTarget) -> PeerMessage:
         return GroupMessage(reader.text(), _without_gap(encoding.decode(reader.blob())))
     if tag == _ROUTE_FROM_LEAF:
         return _read_from_leaf(reader, last_target)
-    if tag == _ROUTE_TRACED:
-        return _read_traced(reader, last_target)
+    if tag in (_ROUTE_TRACED, _ROUTE_WITH_CLIENT):
+        return (_read_traced if tag == _ROUTE_TRACED else _read_with_client)(reader, last_target)
     return _read_of_interest(tag, reader)
 
 
@@ -351,9 +352,13 @@ def _read_routed(reader: Reader, last_target: LastTarget) -> RouteTo:
 
 
 def _encode_with_origin(message: RouteTo, last_target: LastTarget) -> bytes:
-    """Encode a routed message that is traced or came from a leaf cluster. A prefix precedes the usual encoding."""
+    """Encode a routed message that is traced or names its origin. A prefix precedes the usual encoding."""
     out = Writer()
-    if message.traced is None:
+    if message.client:
+        out.u64(_ROUTE_WITH_CLIENT)
+        out.text(message.client)
+        out.text(message.leaf_cluster)
+    elif message.traced is None:
         out.u64(_ROUTE_FROM_LEAF)
         out.text(message.leaf_cluster)
     else:
@@ -377,6 +382,15 @@ def _read_from_leaf(reader: Reader, last_target: LastTarget) -> RouteTo:
         raise CorruptData("a routed message names an empty leaf cluster")
     routed = _read_after_prefix(reader, last_target)
     routed.leaf_cluster = cluster
+    return routed
+
+
+def _read_with_client(reader: Reader, last_target: LastTarget) -> RouteTo:
+    client, cluster = reader.text(), reader.text()
+    if not client:
+        raise CorruptData("a routed request names an empty client")
+    routed = _read_after_prefix(reader, last_target)
+    routed.client, routed.leaf_cluster = client, cluster
     return routed
 
 

@@ -10,15 +10,20 @@ from collections.abc import Callable
 from typing import Final, TypeAlias, final
 
 from refjs.account.account import Account
+from refjs.engine.accounts import Accounts
 from refjs.engine.client_info import client_json
 from refjs.engine.event_header import begin_event
 from refjs.engine.options import BrokerOptions
 from refjs.engine.router import Router
+from refjs.types.message import Message
 from refjs.types.rng import Rng
 from refjs.types.units import Nanos, Subject
 
 _SUBJECT: Final = b"$JS.EVENT.ADVISORY.API"
 _KIND: Final = "io.nats.jetstream.advisory.v1.api_audit"
+_BACKUPS: Final = (b"$JS.API.STREAM.SNAPSHOT.", b"$JS.API.STREAM.RESTORE.")
+"""The requests whose own advisories name the client."""
+_NOT_AUDITED: Final = (b"$JS.API.CONSUMER.MSG.NEXT.", b"$JS.API.DIRECT.GET.")
 _OPEN_MAX: Final = 1024
 """The maximum number of API requests that are recorded while they wait for a response.
 
@@ -32,8 +37,11 @@ _Asked: TypeAlias = "tuple[str, str, str]"
 class ApiAudit:
     """The API requests that this server has received but not yet responded to, by account and reply subject."""
 
-    def __init__(self, options: BrokerOptions, router: Router, rng: Rng, time: Callable[[], Nanos]) -> None:
+    def __init__(
+        self, options: BrokerOptions, accounts: Accounts, router: Router, rng: Rng, time: Callable[[], Nanos]
+    ) -> None:
         self._options = options
+        self._accounts = accounts
         self._router = router
         self._rng = rng
         self._time = time
@@ -57,7 +65,14 @@ class ApiAudit:
         if requester is not None:
             return requester.through(account.name, share=True).json()
         speaker = self._router.speaker
-        return "" if speaker is None else client_json(speaker, self._options.server_name)
+        return self._router.remote_speaker if speaker is None else client_json(speaker, self._options)
+
+    def client_for_peers(self, name: str, request: Message) -> str:
+        """Return the client's details for an API request that is routed to other servers, if an advisory needs them."""
+        account = self._accounts.get(name)
+        if account is None or request.origin is None or request.target.startswith(_NOT_AUDITED):
+            return ""
+        return self.client_of(account) if request.target.startswith(_BACKUPS) or account.has_interest(_SUBJECT) else ""
 
     def forget(self, account: Account, reply: Subject) -> None:
         """Discard a recorded request without publishing an advisory."""

@@ -6,6 +6,7 @@ from typing import Final
 
 from refjs.account.connection_kind import ConnectionKind, TlsState
 from refjs.engine.connection import Connection
+from refjs.engine.options import BrokerOptions
 from refjs.types.json_members import Members, array
 
 _TYPES: Final = {ConnectionKind.CLIENT: "nats", ConnectionKind.WEBSOCKET: "websocket"}
@@ -56,11 +57,11 @@ def certificates_json(tls: TlsState) -> str:
     return array([members.done()])
 
 
-def client_json(connection: Connection, server: str = "", *, rtt: bool = True) -> str:
+def client_json(connection: Connection, server: BrokerOptions | None = None, *, rtt: bool = True) -> str:
     """Return a client's details as a JSON object.
 
-    For a JetStream advisory, pass ``server`` to include the server name. If ``server`` is omitted, the JSON object uses
-    the system event format, which includes the account's name tag and the JWT details.
+    For a JetStream advisory, pass ``server`` to include its name and cluster. If ``server`` is omitted, the JSON
+    object uses the system event format, which includes the account's name tag and the JWT details.
     """
     members = Members()
     members.time("start", connection.started)
@@ -72,10 +73,12 @@ def client_json(connection: Connection, server: str = "", *, rtt: bool = True) -
     members.some_text("lang", connection.options.lang)
     members.some_text("ver", connection.options.version)
     members.some_number("rtt", connection.rtt if rtt else 0)
-    members.some_text("server", server)
+    if server is not None:
+        members.text("server", server.server_name)
+        members.some_text("cluster", server.cluster_name)
     if connection.stopped:
         members.time("stop", connection.stopped)
-    if not server:
+    if server is None:
         jwt, issuer_key = claims_of(connection)
         members.some_text("jwt", jwt)
         members.some_text("issuer_key", issuer_key)

@@ -44,10 +44,12 @@ from refjs.wire import encode
 from refjs.wire.encode import SIZE_LINES, SIZE_LINES_KEPT
 
 if TYPE_CHECKING:
+    from refjs.engine.api_audit import ApiAudit
     from refjs.engine.observer import Observer
     from refjs.engine.request_info import RequestInfo
 
 _Post: TypeAlias = "tuple[Account, Message]"
+_API: Final = b"$JS.API."
 FROM_HUB: Final = Client()
 """The ``origin`` of a message that came from a hub, which sends each server of this cluster its own copy."""
 
@@ -59,7 +61,7 @@ class RouteTo:
     ``queues`` lists the queue groups to which the other server must deliver the message.
     """
 
-    __slots__ = ("account", "leaf_cluster", "message", "peer", "queues", "traced")
+    __slots__ = ("account", "client", "leaf_cluster", "message", "peer", "queues", "traced")
 
     def __init__(self, peer: str, account: str, message: Message, queues: list[bytes]) -> None:
         self.peer = peer
@@ -69,6 +71,8 @@ class RouteTo:
         self.leaf_cluster = ""
         """The leaf cluster that the message came from and must not return to, or an empty string."""
         self.traced: TracedHop | None = None
+        self.client = ""
+        """The details of the client that sent this API request as JSON, if an advisory needs them (EVT-ADV-001)."""
 
 
 @final
@@ -204,8 +208,13 @@ class Distribution:
         router = self._router
         message = self.message.sent_to(self.message.target)
         message.origin = None  # a local connection is meaningless on another server
+        audit = router.audit
+        is_api = audit is not None and router.trace is None and message.target.startswith(_API)
+        client = audit.client_for_peers(self.account, self.message) if audit is not None and is_api else ""
         for peer, queues in self._peers.items():
             routed = RouteTo(peer, self.account, message, queues)
+            if client and router.understands(peer, Capability.API_CLIENT):
+                routed.client = client
             if self.leaf_cluster and router.understands(peer, Capability.MESSAGE_ORIGIN):
                 routed.leaf_cluster = self.leaf_cluster
             if router.trace is None:
@@ -286,6 +295,9 @@ class Router:
         """The copies of the traced message that go to other servers when its trace ends."""
         self.speaker: Connection | None = None
         """The client whose operations are being processed, which internal services use to identify the requester."""
+        self.remote_speaker = ""
+        """The ``RouteTo.client`` of the routed message that is being delivered."""
+        self.audit: ApiAudit | None = None
         self.observer: Observer | None = None
         """The receiver of reports about what the server does. Only a test server has an observer."""
 
@@ -388,6 +400,11 @@ class Router:
 
     def receive_routed(self, account: Account, routed: RouteTo) -> None:
         """Deliver a message from another server to local subscribers and to one member of each listed queue group."""
+        self.remote_speaker = routed.client
+        self._deliver_routed(account, routed)
+        self.remote_speaker = ""
+
+    def _deliver_routed(self, account: Account, routed: RouteTo) -> None:
         message = routed.message
         traffic = self._route_traffic_of(account.name)
         traffic.in_msgs += 1

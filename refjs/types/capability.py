@@ -18,6 +18,8 @@ class Capability(Enum):
     """The frames, log entries and snapshots of refjs 0.2.0."""
     MESSAGE_ORIGIN = "message-origin"
     """Interest and routed messages that name the leaf cluster they came from, and traced routed messages."""
+    API_CLIENT = "api-client"
+    """Routed JetStream API requests that carry the details of their client, for advisories."""
     HANDOVER = "handover"
     """The frames with which servers pause their clients while a leader steps down (``cluster.handover``)."""
     ACCOUNT_STATE = "account-state"

@@ -28,12 +28,13 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     """Run each case of a test that uses ``servers`` in its own choice of layouts."""
     if "_pool" not in metafunc.fixturenames:
         return
-    marker = metafunc.definition.get_closest_marker("layouts") or pytest.mark.layouts.mark
-    ci = marker.kwargs.get("ci", "")
     # ``parametrize`` forms a product with all existing cases, so it is given one case at a time.
     cases, expanded = metafunc._calls, []
     for case in cases or [None]:
         metafunc._calls = [] if case is None else [case]
+        markers = [*(case.marks if case else ()), *metafunc.definition.iter_markers(), pytest.mark.layouts.mark]
+        marker = next(each for each in markers if each.name == "layouts")
+        ci = marker.kwargs.get("ci", "")
         layouts = chosen(metafunc.definition.name + ("" if case is None else case.id), marker.args or FAMILIES, ci)
         metafunc.parametrize("layout", [pytest.param(each, id=each.name, marks=marks_of(each, ci)) for each in layouts])
         expanded += metafunc._calls

@@ -103,7 +103,7 @@ async def _play(server: Deployment) -> Seen:
         await client.flush()
         for each in (publisher, receiver, other):
             await each.flush()
-        await js.account_info()  # the stream has answered what came before
+        await js.stream_info("S")  # the stream has answered what came before
         traced = headers not in UNTRACED  # nats-server tells of a trace in its own time
         seen.append((subject, await _traces(reported, reached, traced=traced)))
     seen.append(("stored", (await js.stream_info("S")).state.messages))

@@ -34,12 +34,12 @@ class RequestOrder:
         """
         if message.origin not in self._waiting:
             return False
-        speaker, requester = router.speaker, router.requester
+        speaker, requester, remote_speaker = router.speaker, router.requester, router.remote_speaker
 
         def ask() -> None:
-            router.speaker, router.requester = speaker, requester
+            router.speaker, router.requester, router.remote_speaker = speaker, requester, remote_speaker
             take(message)
-            router.speaker = router.requester = None
+            router.speaker, router.requester, router.remote_speaker = None, None, ""
 
         self._waiting[message.origin].append(ask)
         return True

@@ -60,10 +60,15 @@ class StreamApi:
             request.refuse(config)
             return
         known = self._streams.assignments.get(config.name)
+        is_taken = known is not None and known.config != encode_config(config)
         refused = self._streams.quota.check_new(config, self._streams.expected())
+        if (
+            not self._engine.cluster_view.is_standalone
+        ):  # A cluster makes the same checks in another order (STR-CRT-004).
+            refused = self._streams.quota.check_stream(config) or (None if is_taken else refused)
         if refused is not None:
             request.refuse(refused)
-        elif known is not None and known.config != encode_config(config):
+        elif is_taken:
             request.refuse(table.STREAM_NAME_EXIST)
         elif reason := self._streams.offline.get(config.name):
             request.refuse(table.STREAM_OFFLINE_REASON.filled(reason))

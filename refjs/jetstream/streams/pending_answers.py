@@ -36,13 +36,13 @@ class PendingAnswers:
 
         def say() -> None:
             self._advisories.stream_action("create")
-            self._show(reply)
+            self._show(reply, did_create=True)
 
         self._pending_answers.append(say)
 
     def shown(self, reply: Subject) -> None:
         """Queue the response to a create request for a stream that already exists (STR-CRT-003)."""
-        self._pending_answers.append(lambda: self._show(reply))
+        self._pending_answers.append(lambda: self._show(reply, did_create=self._engine.cluster_view.is_standalone))
 
     def updated(self, reply: Subject, kind: str) -> None:
         """Queue the "modify" advisory and a response of type ``kind`` to the request that updated the stream."""
@@ -61,8 +61,8 @@ class PendingAnswers:
             for say in pending_answers:
                 say()
 
-    def _show(self, reply: Subject) -> None:
-        self._answer(reply, answers.stream_create(self._info(), self._engine.profile))
+    def _show(self, reply: Subject, *, did_create: bool) -> None:
+        self._answer(reply, answers.stream_create(self._info(), self._engine.profile, did_create=did_create))
 
     def _answer(self, reply: Subject, text: bytes) -> None:
         if reply:

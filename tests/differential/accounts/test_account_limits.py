@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import re
-import time
 from typing import Final, TypeAlias
 
 import pytest
@@ -17,8 +16,6 @@ pytestmark = pytest.mark.peer
 Step: TypeAlias = tuple[str, bytes, bytes]
 
 _TIME: Final = re.compile(r'"(?!0001)\d{4}-\d\d-\d\dT[0-9:.]+Z"')
-_USAGE_SECONDS: Final = 2.0
-"""The servers of a nats-server cluster exchange their usage every 1.5 seconds."""
 
 BIG: Final = b"x" * 600
 INFO: Final[Step] = ("$JS.API.INFO", b"", b"")
@@ -96,11 +93,7 @@ BATCHES: Final = [
 def judge(servers: Servers, config: str, steps: list[Step]) -> None:
     """Run the steps on both sides with the same configuration, and then ask for the account's usage."""
     with servers.pair(config, jetstream=False) as pair, connected(pair) as both:
-        said = [[requester.request(*step) for step in steps] for requester in both]
-        if servers.layout.hubs > 1:
-            time.sleep(_USAGE_SECONDS)
-        for answers, requester in zip(said, both, strict=True):
-            answers.append(requester.request(*INFO))
+        said = [[requester.request(*step) for step in [*steps, INFO]] for requester in both]
     real, ours = ([_TIME.sub('"TIME"', answer.decode()) for answer in answers] for answers in said)
     assert ours == real
 

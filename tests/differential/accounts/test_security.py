@@ -9,7 +9,17 @@ from tests.differential.accounts.security_play import Script, on_both
 from tests.differential.layouts.pool import Servers
 
 ROOMS = (login_cases.CASES, permission_cases.CASES, security_cases.CASES, jetstream_cases.CASES, guide_cases.CASES)
-ALL = [pytest.param(case, id=case.name, marks=pytest.mark.req(*case.requirements)) for cases in ROOMS for case in cases]
+BY_CHANCE = (
+    jetstream_cases.SERVER.name,  # The result depends on which server hosts each stream.
+    permission_cases.FILTERED_QUEUES.name,  # The result depends on which server's queue member is chosen.
+)
+"""The scripts whose results are random on nats-server if there are several servers."""
+ALONE = pytest.mark.layouts("standalone")
+ALL = [
+    pytest.param(case, id=case.name, marks=[pytest.mark.req(*case.requirements), *[ALONE] * (case.name in BY_CHANCE)])
+    for cases in ROOMS
+    for case in cases
+]
 
 
 @pytest.mark.peer

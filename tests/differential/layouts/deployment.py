@@ -26,6 +26,8 @@ from tests.support.requester import Requester
 
 _READY_SECONDS: Final = 60.0
 _LINES_SHOWN: Final = 12
+_USAGE_SECONDS: Final = 1.7
+"""How long a request for account info is delayed. Cluster servers exchange their usage only every 1.5 seconds."""
 _RELOADED: Final = "Reloaded server configuration"
 _HTTP: Final = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
@@ -175,6 +177,8 @@ class Network(Deployment):
             return json.load(answer)
 
     def _rewrite(self, position: Position, data: bytes) -> bytes:
+        if self._layout.hubs > 1 and self._plan.jetstream and b"API.INFO " in data:
+            time.sleep(_USAGE_SECONDS)
         return self._plan.rewrite(position, data)
 
     def _configure(self, config: str) -> None:

@@ -165,6 +165,7 @@ _COMMITS: Final = ("", "1", "eob", "EOB", "x")
 
 
 @pytest.mark.req("STR-BAT-004", "STR-BAT-005", "STR-BAT-016", "ERR-10175", "ERR-10176", "ERR-10199", "ERR-10200")
+@pytest.mark.layouts("standalone")  # Its 3,000 requests would take half a minute in each other layout.
 @pytest.mark.parametrize("taken", range(4))
 @pytest.mark.long
 def test_a_message_at_any_place(small: Pair, taken: int) -> None:

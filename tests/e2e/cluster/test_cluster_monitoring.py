@@ -63,6 +63,10 @@ def test_every_server_shows_its_routes(cluster: ClusterProcesses) -> None:
             routes[0]
         )
         assert page(cluster, name, "varz")["remotes"] == 2
+        assert all(route["did_solicit"] and route["is_configured"] for route in routes)
+        detailed = page(cluster, name, "routez?subs=detail")["routes"]
+        assert isinstance(detailed, list)
+        assert "R $SYS $SYS.REQ.SERVER.PING" in [each["sid"] for each in detailed[0]["subscriptions_list_detail"]]
 
 
 @pytest.mark.req("EVT-MON-005", "EVT-MON-009", "CLU-INF-005")

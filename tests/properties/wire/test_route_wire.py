@@ -63,6 +63,14 @@ def routed(draw: st.DrawFn) -> RouteTo:
 
 
 @st.composite
+def with_client(draw: st.DrawFn) -> RouteTo:
+    """An API request with the details of its client."""
+    request = draw(routed())
+    request.client = draw(names)
+    return request
+
+
+@st.composite
 def traced(draw: st.DrawFn) -> RouteTo:
     """A traced message with its deliveries."""
     whole = draw(routed())
@@ -96,6 +104,7 @@ replies = st.builds(VoteReply, servers, servers, numbers, st.booleans(), st.bool
 messages: st.SearchStrategy[PeerMessage] = st.one_of(
     routed(),
     traced(),
+    with_client(),
     st.builds(GroupMessage, names, st.one_of(appends(), replies)),
     st.builds(InterestUpdate, servers, numbers, numbers, any_interest, interest),
     st.builds(InterestHeartbeat, servers, numbers, numbers),

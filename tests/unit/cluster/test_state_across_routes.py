@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from refjs.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
 from refjs.cluster.events import PeerFound
 from refjs.types.capability import Capability
 from refjs.types.units import SECOND, ServerId
@@ -76,3 +77,21 @@ def test_the_audit_names_a_client_of_another_server(*, old_leader: bool) -> None
     details = audit.get("client", {})
     assert (details.get("user"), details.get("server")) == ((None, None) if old_leader else ("a", follower))
     assert old_leader or details["cluster"]
+
+
+@pytest.mark.req("STR-CRT-003", "STR-CRT-004")
+def test_a_cluster_answers_a_repeated_create_in_its_own_way() -> None:
+    """A cluster omits ``did_create``, and reports a stream's own limits and then its name before a lack of space."""
+    limits = JetStreamLimits(max_memory=1000, memory_max_stream_bytes=2000)
+    net = cluster(
+        security=SecurityConfig(accounts=(AccountConfig("A", users=(UserConfig("a", "a"),), jetstream=limits),))
+    )
+    client = net.connect("n1", "a")
+
+    def create(max_bytes: int) -> Any:  # noqa: ANN401 - JSON
+        return client.api("STREAM.CREATE.S", {"name": "S", "storage": "memory", "max_bytes": max_bytes})
+
+    assert create(2001)["error"]["err_code"] == 10122
+    assert create(100)["did_create"]
+    assert not {"did_create", "error"} & set(create(100))
+    assert create(1001)["error"]["err_code"] == 10058
