@@ -23,6 +23,7 @@ def _preload() -> None:
         for module in pkgutil.walk_packages(importlib.import_module(name).__path__, f"{name}."):
             with contextlib.suppress(ImportError):  # An optional dependency may be missing.
                 importlib.import_module(module.name)
+    importlib.import_module("refjs.cli.main")
     gc.freeze()
 
 
@@ -34,7 +35,7 @@ def _serve(home: str, log: str, arguments: list[str]) -> int:
     os.dup2(output, 1)
     os.dup2(output, 2)
     try:
-        return int(importlib.import_module("refjs.server.commands.process").main(arguments))
+        return int(importlib.import_module("refjs.cli.main").main(["serve", *arguments]))
     except BaseException:  # noqa: BLE001 - the child must never return to the loop of its parent
         traceback.print_exc()
         return 2

@@ -66,7 +66,8 @@ def test_every_server_shows_its_routes(cluster: ClusterProcesses) -> None:
         assert all(route["did_solicit"] and route["is_configured"] for route in routes)
         detailed = page(cluster, name, "routez?subs=detail")["routes"]
         assert isinstance(detailed, list)
-        assert "R $SYS $SYS.REQ.SERVER.PING" in [each["sid"] for each in detailed[0]["subscriptions_list_detail"]]
+        subjects = [each["subject"] for route in detailed for each in route.get("subscriptions_list_detail", ())]
+        assert "$SYS.REQ.SERVER.PING" in subjects
 
 
 @pytest.mark.req("EVT-MON-005", "EVT-MON-009", "CLU-INF-005")
