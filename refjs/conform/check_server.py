@@ -119,8 +119,7 @@ def survey_server(
     """Find out which levels the server has. ``wanted`` holds the levels that it must have."""
     judge_by = None if release is None else _release(release)
     with reached(url, start) as (connect, pool):
-        is_cluster = pool is None and not str(url).startswith(IN_PROCESS) and len(access_of(str(url)).addresses) > 1
-        return survey(connect, pool=pool, release=judge_by, wanted=wanted, is_cluster=is_cluster, baseline=baseline)
+        return survey(connect, pool=pool, release=judge_by, wanted=wanted, baseline=baseline)
 
 
 @contextmanager

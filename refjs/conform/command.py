@@ -212,7 +212,7 @@ def _run(args: argparse.Namespace, console: Console) -> int:
         profile = profile_of_release(survey.profile.checked_as)
         written, decided = survey.split(written)
         cases = _cases(args, profile, survey.selection)
-        _check_chosen(args, [*decided, *written, *cases])
+        _check_chosen(args, [*decided, *written, *cases], " that applies to this server" * survey.selection.is_empty)
         progress.update(description="Running vectors", total=len(written) + len(cases))
         with generated.writing(cases, profile) as (entries, by_id):
             verdicts = check_server(
@@ -277,10 +277,10 @@ def _cases(args: argparse.Namespace, profile: Profile, selection: Selection) -> 
     return [case for case in generated.choose(args.vector, args.requirement, profile) if selection.includes(case.trace)]
 
 
-def _check_chosen(args: argparse.Namespace, chosen: Sequence[object]) -> None:
+def _check_chosen(args: argparse.Namespace, chosen: Sequence[object], which: str = "") -> None:
     if not chosen:
         raise UsageError(
-            f"No vector matches {' '.join([*args.vector, *args.requirement, *getattr(args, 'level', ())])}."
+            f"No vector{which} matches {' '.join([*args.vector, *args.requirement, *getattr(args, 'level', ())])}."
         )
 
 

@@ -10,7 +10,7 @@ from rich.console import Console
 from rich.table import Table
 from rich.text import Text
 
-from refjs.conform.corpus import NO_FEATURE, OTHER_RELEASE
+from refjs.conform.corpus import NO_FEATURE, OTHER_RELEASE, STANDALONE
 from refjs.conform.levels import level_of_vector
 from refjs.conform.link import NOT_CHECKED
 from refjs.conform.owned.server_pool import NO_SETTING
@@ -34,6 +34,7 @@ _SKIP_LABELS: Final = {
     NO_FEATURE: "needing a feature that the server lacks",
     NO_LEVEL: "needing a level that the server lacks",
     BLOCKED: "relying on a failed vector",
+    STANDALONE: "for a standalone server",
     NO_SETTING: "declined by the adapter",
     NO_LOGIN: "incompatible with the login",
     NEEDS_LOGIN: "needing a login",
@@ -62,6 +63,8 @@ def print_report(console: Console, report: Report, card: Scorecard, *, verbose: 
     console.print(printable(card.server), style="bold", soft_wrap=True)
     console.print(card.as_table())
     console.print(card.summary, style="bold", soft_wrap=True)
+    if report.profile.clustered and "jetstream" in report.profile.features:
+        console.print("Generated cases and random traces need a standalone server, so none ran.", soft_wrap=True)
     if report.leftovers:
         names = ", ".join(report.leftovers[:_LEFTOVERS_SHOWN]) + (", ..." * (len(report.leftovers) > _LEFTOVERS_SHOWN))
         left = f"The server did not delete {counted(len(report.leftovers), 'stream')} of this run: {names}."

@@ -86,7 +86,9 @@ class Survey:
     def selection(self) -> Selection:
         """The generated tests that are worth running on this server."""
         levels = {_blocked_level(entry) for entry in self.broken if entry.name != _ECHO}
-        levels |= set() if "jetstream" in self.profile.features else {Level.STREAMS}
+        # Generated tests expect the responses of a standalone server.
+        if "jetstream" not in self.profile.features or self.profile.clustered:
+            levels.add(Level.STREAMS)
         echo = all(entry.name != _ECHO for entry in self.broken)
         return Selection(frozenset(self.absent | levels), self.wanted, echo=echo)
 
@@ -161,15 +163,14 @@ def survey(
     pool: ServerPool | None = None,
     release: str | None = None,
     wanted: Collection[Level] = (),
-    is_cluster: bool = False,
     baseline: Mapping[str, str] | None = None,
 ) -> Survey:
     """Run the basic vectors. Raise ``TargetError`` if the server is unreachable.
 
-    The server must have the levels in ``wanted``. With ``is_cluster``, it must also route messages between servers.
+    The server must have the levels in ``wanted``. If the target lists several servers, they must form a cluster.
     """
     found = Survey(probe(connect, release), frozenset(wanted))
-    required = {*wanted, *([Level.CLUSTERING] if is_cluster else [])}
+    required = {*wanted, *([Level.CLUSTERING] if found.profile.clustered else [])}
     basics = {
         entry.name: entry for entry in corpus.read(sorted((corpus.VECTORS / BASICS).glob("*.json")), trusted=True)
     }

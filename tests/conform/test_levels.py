@@ -100,6 +100,14 @@ def test_an_announced_or_wanted_level_is_broken_rather_than_absent() -> None:
     assert (found.absent, [each.name for each in found.broken]) == (set(), ["key_value"])
 
 
+def test_a_member_of_a_cluster_gets_no_test_that_expects_a_standalone_server() -> None:
+    """A cluster accepts replicas and orders some checks differently, which is no finding."""
+    member = Change(in_info(lambda info: {**info, "cluster": "c", "connect_urls": ["a:1", "b:1"]}))
+    found = _survey(member)
+    assert found.selection.is_empty
+    assert corpus.reason_to_skip(ENTRIES["streams/create_replicas"].vector, found.profile) == corpus.STANDALONE
+
+
 def test_a_broken_echo_blocks_only_the_vectors_that_rely_on_it() -> None:
     """Vectors with two connections, and streams, are still tested."""
     found = _survey(HARMFUL["inverted echo"])
@@ -113,8 +121,8 @@ def test_a_broken_echo_blocks_only_the_vectors_that_rely_on_it() -> None:
 def test_a_basic_finding_comes_first_in_its_level() -> None:
     """Findings are ordered by level, and a missing STREAM.DELETE precedes the other findings about streams."""
     paths = ["protocol/verbose", "basics/stream_delete", "streams/purge", "consumers/ack", "recovery/counter"]
-    findings = [Deviation(rules=[], title=path, vector=ENTRIES[path].vector.id) for path in paths]
-    assert [each.title for each in sorted(findings[::-1], key=rank)] == paths
+    findings = [Deviation(rules=[], title=path, vector=ENTRIES[path].vector.id) for path in reversed(paths)]
+    assert [each.title for each in sorted(findings, key=rank)] == paths
 
 
 @pytest.mark.parametrize("level", sorted(JETSTREAM - {Level.STREAMS, Level.OBJECT_STORE} | {Level.HEADERS}))

@@ -71,6 +71,7 @@ MUTANTS: Final = (
             "CON-PUL-001/1",
             "STR-MDEL-005/1",
             "STR-ROL-004/1",
+            "OBJ-GET-001/1",
         ),
         outward=mutants.one_pending_more,
     ),
