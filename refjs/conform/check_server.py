@@ -9,7 +9,6 @@ from pathlib import Path
 from typing import Final
 
 from refjs.conform import corpus
-from refjs.conform.access import access_of
 from refjs.conform.inprocess import in_process
 from refjs.conform.levels import Level
 from refjs.conform.limits import MAX_JOBS
