@@ -288,6 +288,11 @@ class Broker:
             self.jetstream.bound(limits.bounds)
         if concerns_clients:
             self.clients.limits_changed()
+        if limits.new_reply_subjects is not None and limits.new_reply_subjects != options.new_reply_subjects:
+            options.new_reply_subjects = limits.new_reply_subjects
+            for streams in self.jetstream.streams.values() if self.jetstream is not None else ():
+                for consumer in [each for host in streams.hosts.values() for each in host.consumers.values()]:
+                    consumer.renew_reply_subjects()
 
     def _new_jetstream(self) -> JetStream:
         from refjs.jetstream.api.jetstream import JetStream  # noqa: PLC0415 - large and optional

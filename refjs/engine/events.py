@@ -101,6 +101,8 @@ class LimitsChanged:
     ping_interval: Nanos
     ping_max: int
     bounds: JetStreamBounds = field(default_factory=JetStreamBounds)
+    new_reply_subjects: bool | None = None
+    """The new value of ``BrokerOptions.new_reply_subjects``, or None to keep the current value."""
 
 
 @final

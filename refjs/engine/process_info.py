@@ -42,6 +42,8 @@ class ServerFacts:
     tls_timeout: Nanos = 2_000_000_000
     certificate_ends: Nanos = 0
     """The expiry time of the client listener's TLS certificate, or 0 if there is no certificate."""
+    max_connect_line: int = 0
+    """The maximum length of a CONNECT line, or 0 if ``max_control_line`` applies."""
     max_pending: int = 64 << 20
     max_subscriptions: int = 0
     write_deadline: Nanos = 10_000_000_000

@@ -3,20 +3,27 @@
 from __future__ import annotations
 
 import asyncio
+import socket
+import struct
 from collections import deque
+from contextlib import suppress
 from typing import Final, final
 
 from refjs.account.connection_kind import ConnectionKind, Cookies, TlsState
+from refjs.engine.closed_connections import reason_of
 from refjs.engine.events import ConnectionOpened, Received, TlsEstablished
 from refjs.server.connection import Host, SocketConnection
 from refjs.server.layers.transport import Transport
 from refjs.server.options import Limits
-from refjs.wire.parser import Parser, size_bound
+from refjs.wire.parser import MAXIMUM_PAYLOAD, Parser, size_bound
 
 _TAGS: Final = {ConnectionKind.CLIENT: "cid", ConnectionKind.WEBSOCKET: "wid"}
 _STALL_MILLISECONDS: Final = 2
 _PART: Final = 1 << 16
 """The maximum number of bytes to process from one client before other clients are served."""
+_OVERSIZED: Final = reason_of(MAXIMUM_PAYLOAD)
+_READ_AHEAD: Final = 512
+"""The number of bytes that nats-server reads at once from a client that has sent little so far."""
 
 
 @final
@@ -30,7 +37,7 @@ class ClientConnection(SocketConnection):
         self._kind = kind
         self._cookies = cookies
         self.tag = _TAGS[kind]
-        self._parser = Parser(host.limits.max_control_line, host.max_payload)
+        self._parser = Parser(host.limits.max_control_line, host.max_payload, host.limits.max_connect_line)
         self._ahead: deque[bytes] = deque()
         """The chunks of data that were read from the socket but not yet parsed.
 
@@ -40,6 +47,7 @@ class ClientConnection(SocketConnection):
 
     def limit(self, limits: Limits) -> None:
         self._parser.max_control_line = limits.max_control_line
+        self._parser.max_connect_line = limits.max_connect_line
         self._parser.max_payload = size_bound(limits.max_payload)
 
     # -- connection lifecycle --------------------------------------------------------------------------------------
@@ -87,6 +95,20 @@ class ClientConnection(SocketConnection):
             host.turn(Received(self._conn, operations))
             if host.congested:
                 self._stall()
+            if self._closing == _OVERSIZED and len(data) > _READ_AHEAD:
+                self._reset_on_close()
+
+    def _reset_on_close(self) -> None:
+        """Make the closing socket send a TCP reset (PRO-OPS-013).
+
+        nats-server closes the socket with the oversized payload unread, which has the same effect. The Java client
+        reports the reset to its error listener.
+        """
+        plain: object = self._transport.get_extra_info("socket", ("", 0)) if self._layer is None else None
+        set_option = getattr(plain, "setsockopt", None)
+        if set_option is not None:
+            with suppress(OSError):  # the client may have closed the connection already
+                set_option(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
 
     def _stall(self) -> None:
         """Pause reading briefly, because a subscriber cannot keep up with this client's messages."""

@@ -55,6 +55,7 @@ def facts_of(
         tls_verify=tls is not None and tls.verify,
         tls_timeout=2 * SECOND if tls is None else tls.timeout,
         certificate_ends=_end_of(tls),
+        max_connect_line=options.limits.max_connect_line,
         max_pending=options.limits.max_pending,
         max_subscriptions=options.limits.max_subscriptions,
         write_deadline=options.limits.write_deadline,

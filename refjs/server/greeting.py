@@ -13,7 +13,7 @@ from refjs.types.profile import DEFAULT
 from refjs.types.sizes import friendly_size
 
 _PAYLOAD_MAX: Final = 8 << 20
-_FLAGS: Final = {
+FEATURE_FLAGS: Final = {
     "js_ack_fc_v2": False,
     "js_api_reply_v2": False,
     "js_raft_delete_range": True,
@@ -27,8 +27,8 @@ def greetings(options: ServerOptions) -> Iterator[tuple[Level, str]]:
     if options.feature_flags:
         yield Level.INFO, "  Feature flags:"
         flags = sorted(options.feature_flags)
-        known = [f"{name} ({_state(name, on=on)})" for name, on in flags if name in _FLAGS]
-        unknown = [name for name, _ in flags if name not in _FLAGS]
+        known = [f"{name} ({_state(name, on=on)})" for name, on in flags if name in FEATURE_FLAGS]
+        unknown = [name for name, _ in flags if name not in FEATURE_FLAGS]
         yield Level.INFO, f"    Configured:    {', '.join(known) or 'none'}"
         if unknown:
             yield Level.INFO, f"    Unsupported:   {', '.join(unknown)}"
@@ -47,7 +47,7 @@ def greetings(options: ServerOptions) -> Iterator[tuple[Level, str]]:
 
 
 def _state(name: str, *, on: bool) -> str:
-    if on == _FLAGS[name]:
+    if on == FEATURE_FLAGS[name]:
         return "enabled" if on else "disabled"
     return "opt-in" if on else "opt-out"
 

@@ -346,6 +346,8 @@ class Limits:
 
     max_payload: int = MAX_PAYLOAD
     max_control_line: int = MAX_CONTROL_LINE
+    max_connect_line: int = 0
+    """The maximum length of a CONNECT line, or 0 if ``max_control_line`` applies."""
     max_pending: int = MAX_PENDING
     max_connections: int = MAX_CONNECTIONS
     max_subscriptions: int = 0
@@ -431,6 +433,11 @@ class ServerOptions:
             if other is not None and other.port:
                 yield other.host, other.port
         yield self.host, self.port
+
+    @property
+    def new_reply_subjects(self) -> bool:
+        """Whether ack and flow control subjects have the v2 format (CON-DLV-002)."""
+        return dict(self.feature_flags).get("js_ack_fc_v2", False)
 
     @property
     def jetstream_dir(self) -> Path:

@@ -9,10 +9,11 @@ from typing import Final, NamedTuple, TypeVar
 
 from refjs.account.config import SYSTEM, AccountConfig, CalloutConfig, UserConfig
 from refjs.server.conf.values import ConfigError
+from refjs.server.greeting import FEATURE_FLAGS
 from refjs.server.links import leafnode_reload
 from refjs.server.log.go_text import go_flag, go_seconds
 from refjs.server.operators import why_not_reloadable
-from refjs.server.options import CIPHER_NAMES, ClusterConfig, JetStreamConfig, ServerOptions, TlsConfig
+from refjs.server.options import CIPHER_NAMES, ClusterConfig, JetStreamConfig, ServerOptions, TlsConfig, WebSocketConfig
 from refjs.server.settings.unsupported import warning
 from refjs.types.sizes import friendly_size
 from refjs.types.time_text import format_duration
@@ -80,9 +81,7 @@ _FIXED: Final = (
     _Fixed("NoJetStreamStrict", lambda o: go_flag(not o.js.strict)),
     _Fixed("SyncInterval", lambda o: format_duration(o.js.sync_interval)),
     _Fixed("SyncAlways", lambda o: go_flag(o.js.sync_always)),
-    _Fixed(
-        "FeatureFlags", lambda o: f"map[{' '.join(f'{name}:{go_flag(on)}' for name, on in sorted(o.feature_flags))}]"
-    ),
+    _Fixed("JsAccDefaultDomain", lambda o: f"map[{' '.join(map(':'.join, sorted(o.default_js_domains)))}]"),
 )
 _LOGGED_FIRST: Final = (
     _Reloadable("trace", lambda o: go_flag(o.trace)),
@@ -98,6 +97,7 @@ _LOGGED_NEXT: Final = (
     _Reloadable("ping_max", lambda o: str(o.limits.ping_max)),
     _Reloadable("authorization timeout", lambda o: go_seconds(o.security.timeout)),
     _Reloadable("max_control_line", lambda o: str(o.limits.max_control_line)),
+    _Reloadable("max_connect_line", lambda o: str(o.limits.max_connect_line or o.limits.max_control_line)),
     _Reloadable("max_payload", lambda o: str(o.limits.max_payload)),
 )
 _LOGGED_FILES: Final = (
@@ -144,7 +144,19 @@ def changes(old: ServerOptions, new: ServerOptions) -> list[str]:
         lines.append("Reloaded: tags")
     if old.metadata != new.metadata:
         lines.append("Reloaded: metadata")
-    return lines + _not_served(old, new)
+    return lines + _feature_flags(old, new) + _not_served(old, new)
+
+
+def _feature_flags(old: ServerOptions, new: ServerOptions) -> list[str]:
+    """Return the log lines for changed feature flags (CFG-RLD-008)."""
+    if dict(old.feature_flags) == dict(new.feature_flags):
+        return []
+    before, after = FEATURE_FLAGS | dict(old.feature_flags), FEATURE_FLAGS | dict(new.feature_flags)
+    changed = [name for name in FEATURE_FLAGS if before[name] != after[name]]
+    lines = [f"Reloaded: feature_flags {name} = {go_flag(after[name])}" for name in changed]
+    if unknown := sorted(after.keys() - FEATURE_FLAGS.keys()):
+        lines.append(f"Reloaded: feature_flags, unsupported: {', '.join(unknown)}")
+    return lines or ["Reloaded: feature_flags"]
 
 
 def with_known_records(old: ServerOptions, new: ServerOptions) -> ServerOptions:
@@ -268,7 +280,7 @@ def _refusals(old: ServerOptions, new: ServerOptions) -> Iterator[str]:
         if before != after:
             yield f"{_UNSUPPORTED} {field.name}: old={before}, new={after}"
     yield from _jetstream(old, new)
-    if old.websocket != new.websocket:
+    if _fixed_part(old.websocket) != _fixed_part(new.websocket):
         yield f"{_UNSUPPORTED} Websocket"
     for name, was, now in zip(
         ("host", "port"), _cluster_address(old.cluster), _cluster_address(new.cluster), strict=True
@@ -284,6 +296,15 @@ def _refusals(old: ServerOptions, new: ServerOptions) -> Iterator[str]:
         yield "config reload not supported for moving to or from an account resolver"
     if reason := why_not_reloadable(old.resolver, new.resolver):
         yield f"{_UNSUPPORTED} {reason}"
+
+
+def _fixed_part(config: WebSocketConfig | None) -> WebSocketConfig | None:
+    """Return the WebSocket settings without the TLS settings that a reload can change, such as the certificate."""
+    if config is None or config.tls is None:
+        return config
+    return replace(
+        config, tls=TlsConfig(verify_and_map=config.tls.verify_and_map, pinned_certs=config.tls.pinned_certs)
+    )
 
 
 def _jetstream(old: ServerOptions, new: ServerOptions) -> Iterator[str]:

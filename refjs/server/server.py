@@ -239,6 +239,7 @@ class Server:
                 limits.ping_interval,
                 limits.ping_max,
                 self._capacity.bounds(options.js),
+                options.new_reply_subjects,
             )
         )
         if node.cluster is not None:
@@ -250,8 +251,8 @@ class Server:
         if is_always_due or before.security != options.security:
             operators.reload_store(self._outside.claims, options, security, self.log)
             node.turn(SecurityChanged(security))
-        reported = (before.client_advertise, before.tls, before.allow_non_tls)
-        if reported != (options.client_advertise, options.tls, options.allow_non_tls):
+        reported = (before.client_advertise, before.tls, before.allow_non_tls, before.websocket)
+        if reported != (options.client_advertise, options.tls, options.allow_non_tls, options.websocket):
             node.turn(Announced(self._announcement()))
         self._update_facts(loaded=self._clock.now())
         for line in lines:
@@ -477,7 +478,7 @@ class Server:
             jetstream=self.options.jetstream,
             domain=self.options.js.domain,
             default_js_domains=self.options.default_js_domains,
-            new_reply_subjects=dict(self.options.feature_flags).get("js_ack_fc_v2", False),
+            new_reply_subjects=self.options.new_reply_subjects,
             max_payload=limits.max_payload,
             max_control_line=limits.max_control_line,
             max_connections=limits.max_connections,

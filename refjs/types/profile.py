@@ -91,6 +91,8 @@ class Profile:
     """A message reaches ``max_deliver`` when its last ack wait ends, without a further pull request (CON-ACK-013)."""
     reports_reserved_replicas: bool
     """Account info counts the reserved bytes of every replica, unless the account has tiers (CLU-ACC-003)."""
+    shows_connect_line: bool
+    """``/varz`` shows ``max_connect_line`` and ``key_algorithms`` (EVT-MON-002)."""
     strict_jwts: bool
     """The server refuses outdated, deleted and untrusted account JWTs, and an expired operator JWT (CFG-TOP-008)."""
 
@@ -137,6 +139,7 @@ _BROUGHT: Final[Mapping[Version, tuple[str, ...]]] = {
 _ANSWERED: Final[Mapping[Version, tuple[str, ...]]] = {
     (2, 11, 0): ("CONSUMER.PAUSE", "CONSUMER.UNPIN"),
     (2, 14, 0): ("CONSUMER.RESET",),
+    (2, 15, 0): ("CONSUMER.PEER.REMOVE", "CONSUMER.PEER.EVACUATE", "STREAM.PEER.EVACUATE", "STREAM.CANCEL_MOVE"),
 }
 """The API requests, by the release that introduced them."""
 
@@ -184,6 +187,7 @@ def profile(release: str) -> Profile:
         threshold_from_request=version >= (2, 15, 4),
         keeps_work_queue_filter=version >= (2, 15, 4),
         reports_reserved_replicas=version >= (2, 15, 4),
+        shows_connect_line=version >= (2, 15, 4),
         strict_jwts=version >= (2, 15, 4),
         exhausts_on_timeout=version >= (2, 15, 4),
     )

@@ -11,7 +11,7 @@ to the general parser, but must correctly parse every operation that it accepts.
 
 Between calls to ``feed``, the parser buffers at most one of the following:
 
-- A partial control line, limited to the verb plus ``max_control_line`` bytes.
+- A partial control line, limited to the verb plus ``max_control_line`` or ``max_connect_line`` bytes.
 - A partial payload, limited to ``max_payload`` bytes.
 - A parsed operation, such as PING, that is held back until the end of its line arrives.
 """
@@ -124,12 +124,14 @@ class Parser:
         "_size",
         "_subject",
         "_tail",
+        "max_connect_line",
         "max_control_line",
         "max_payload",
     )
 
-    def __init__(self, max_control_line: int = 4096, max_payload: int = 1 << 20) -> None:
+    def __init__(self, max_control_line: int = 4096, max_payload: int = 1 << 20, max_connect_line: int = 0) -> None:
         self.max_control_line = max_control_line
+        self.max_connect_line = max_connect_line  # If this is 0, ``max_control_line`` also limits CONNECT.
         self.max_payload = max_payload
         # HPUB is rejected unless the client's CONNECT options enable headers (PRO-OPS-004).
         self._options = ConnectOptions()
@@ -237,7 +239,8 @@ class Parser:
             line_end = data.find(b"\n", first + 1)
             given = data[first:line_end] if line_end >= 0 else data[first:]
         arguments = given[:-1] if given.endswith(b"\r") else given
-        if len(arguments) > self.max_control_line:
+        has_own_limit = verb.kind == _CONNECT and self.max_connect_line > 0
+        if len(arguments) > (self.max_connect_line if has_own_limit else self.max_control_line):
             return self._fail(CONTROL_LINE_EXCEEDED, verb.name)
         if line_end < 0:
             return self._keep(verb.name + b" " + given)

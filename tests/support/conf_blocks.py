@@ -20,6 +20,7 @@ BLOCKS: Final = {
         "http_base_path cluster gateway leaf leafnodes store_dir storedir jetstream logfile log_file "
         "logfile_size_limit log_size_limit logfile_max_num log_max_num syslog remote_syslog pidfile pid_file "
         "ports_file_dir prof_port prof_block_rate max_control_line max_payload max_pending max_connections max_conn "
+        "max_connect_line "
         "max_traced_msg_len max_subscriptions max_subs max_sub_tokens max_subscription_tokens ping_interval ping_max "
         "tls allow_non_tls write_deadline write_timeout lame_duck_duration lame_duck_grace_period operator operators "
         "root roots root_operator root_operators resolver account_resolver resolver_tls resolver_preload "

@@ -199,6 +199,11 @@ class ConsumerHost(Worker):
             self._changes.retry = True
         self.wake()
 
+    def renew_reply_subjects(self) -> None:
+        """Switch to the format of reply subjects that the server's options now select (CFG-RLD-008)."""
+        self._ack_prefix = sent_form(ACK, self.engine.options, self.account.name, self.group.name, self.name)
+        self.service.renew_reply_subjects(self.group.name)
+
     def _listen(self) -> None:
         stream, name, options, account = self.group.name, self.name, self.engine.options, self.account.name
         self._subscriptions = [

@@ -152,6 +152,10 @@ class DeliveryService(ABC):
     def sent(self, message: StoredMessage, target: Subject) -> None:
         """Record that ``message`` was sent to ``target``."""
 
+    @abstractmethod
+    def renew_reply_subjects(self, stream: str) -> None:
+        """Switch to the format of reply subjects that the server's options now select (CFG-RLD-008)."""
+
     def finished(self) -> None:  # noqa: B027 - only push consumers override this
         """Record that a whole batch has been sent."""
 

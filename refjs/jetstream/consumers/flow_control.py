@@ -18,7 +18,7 @@ class FlowControl:
     def __init__(self, prefix: Subject, rng: Rng) -> None:
         self.asked: Subject = b""
         """The reply subject of the outstanding flow control request, or empty bytes if no request is outstanding."""
-        self._prefix = prefix
+        self.prefix = prefix
         self._rng = rng
         self._window = _WINDOW_FIRST
         self._unconfirmed = 0
@@ -35,7 +35,7 @@ class FlowControl:
 
     def ask(self) -> Subject:
         """Start a flow control request, and return the subject on which the client must respond."""
-        self.asked = self._prefix + self._rng.token(4)
+        self.asked = self.prefix + self._rng.token(4)
         self._asked_bytes = self._unconfirmed
         return self.asked
 

@@ -71,16 +71,16 @@ class PullRequests(DeliveryService):
         self._consumer = consumer
         self._changes = changes
         self._advisories = Advisories(engine, account, stream)
-        self._waiting = Waiting(
-            consumer,
-            account.has_interest,
-            engine.rng,
-            ack_prefix_size=len(sent_form(ACK, engine.options, account.name, stream, consumer.name)),
-        )
+        self._waiting = Waiting(consumer, account.has_interest, engine.rng)
+        self.renew_reply_subjects(stream)
         self._queue = self._waiting.queue
         self._pin = self._waiting.pin
         self._last_move: Nanos = 0
         """The last time that a pull request was queued or received a message."""
+
+    def renew_reply_subjects(self, stream: str) -> None:
+        prefix = sent_form(ACK, self._engine.options, self._account.name, stream, self._consumer.name)
+        self._waiting.ack_prefix_size = len(prefix)
 
     # -- accepting requests -------------------------------------------------------------------------------------
 

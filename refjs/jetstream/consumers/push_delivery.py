@@ -58,6 +58,11 @@ class PushDelivery(DeliveryService):
         self._next_at: Nanos = 0
         """The earliest time at which the rate limit allows the next message."""
 
+    def renew_reply_subjects(self, stream: str) -> None:
+        if self._flow_control is not None:
+            options, name = self._engine.options, self._consumer.name
+            self._flow_control.prefix = sent_form(FLOW, options, self._account.name, stream, name)
+
     @property
     def target(self) -> Subject:
         """Return the consumer's deliver subject."""

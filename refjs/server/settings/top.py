@@ -281,6 +281,7 @@ def _limits(block: Block) -> Limits:
     return Limits(
         max_payload=_bounded(block, "max_payload") or MAX_PAYLOAD,
         max_control_line=_bounded(block, "max_control_line") or MAX_CONTROL_LINE,
+        max_connect_line=_connect_line(block),
         max_pending=block.integer("max_pending") or MAX_PENDING,
         max_connections=block.integer("max_connections", "max_conn") or _DEFAULTS.max_connections,
         max_subscriptions=block.integer("max_subscriptions", "max_subs"),
@@ -299,6 +300,14 @@ def _bounded(block: Block, name: str) -> int:
     size = block.integer(name)
     if size > _INT32_MAX:
         block.notes.add(location, f"{name} value is too big")
+    return size
+
+
+def _connect_line(block: Block) -> int:
+    location = block.location_of("max_connect_line")
+    size = _bounded(block, "max_connect_line")
+    if size < 0:
+        block.notes.add(location, "max_connect_line value cannot be negative")
     return size
 
 

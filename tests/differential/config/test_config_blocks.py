@@ -89,7 +89,7 @@ def texts(frame: str) -> Iterator[str]:
 @pytest.mark.req("CFG-TOP-009", "CFG-TOP-010", "CFG-JS-001", "CFG-JS-002", "CFG-JS-003", "CFG-CLS-001")
 @pytest.mark.req("CFG-LEAF-001", "CFG-WS-001")
 @pytest.mark.parametrize("frame", [*BLOCKS, *MORE])
-@pytest.mark.peer("2.15.3")  # which has new keys and values
+@pytest.mark.peer("2.15.4")  # which has new keys and values
 def test_every_key(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, frame: str) -> None:
     """Each value of each key is taken by both, or refused by both in the same words, or named as not supported."""
     monkeypatch.chdir(tmp_path)

@@ -19,6 +19,7 @@ from refjs.testing.cluster import free_ports
 from refjs.testing.identities import account_key
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 from tests.e2e.conftest import KINDS
+from tests.released_server import followed
 from tests.support.certificates import Authority
 
 Kind = type[RefjsServer] | type[RealServer]
@@ -40,6 +41,8 @@ def reload(server: ServerProcess, path: Path, text: str) -> list[str]:
         assert server.running, server.log
         time.sleep(0.002)
     reported = [line for line in lines(server)[before:] if "hangup" not in line]
+    if not followed().shows_connect_line:
+        reported = [line for line in reported if "max_connect_line" not in line]
     return [line.replace(str(path), "FILE") for line in reported if "eload" in line]
 
 
@@ -97,7 +100,7 @@ REFUSED = [
     ("", "no_auth_user: x\nauthorization {users: [{user: x}]}"),
     ("", "system_account: A\naccounts {A {}}"),
     ("", "no_header_support: true"),
-    ("", "feature_flags {a: true}"),
+    ("", 'default_js_domain {"$G": b}'),
     ("", "allow_non_tls: true"),
     ("", "logfile_size_limit: 5MB"),
     ("", "leafnodes {port: -1}"),
@@ -125,6 +128,11 @@ def play(kind: Kind, before: str, after: str) -> list[str]:
 
 BASE = "server_name: a\n"
 FROM_NOTHING = [after for before, after in ACCEPTED + REFUSED if not before]
+NEWER = [
+    ("2.15.3", "resolver: MEM"),
+    ("2.15.4", "max_connect_line: 9000\nmax_control_line: 300"),
+    ("2.15.4", "feature_flags {js_ack_fc_v2: true, js_raft_delete_range: true, b: true, a: false}"),
+]
 FROM_SOMETHING = [(before, after) for before, after in ACCEPTED + REFUSED if before]
 
 
@@ -142,7 +150,9 @@ def _pair() -> Iterator[tuple[ServerProcess, ServerProcess]]:
 
 @pytest.mark.peer
 @pytest.mark.req("CFG-RLD-001", "CFG-RLD-002", "CFG-RLD-006", "CFG-RLD-005", "CFG-GRM-008")
-@pytest.mark.parametrize("after", [*FROM_NOTHING, pytest.param("resolver: MEM", marks=pytest.mark.peer("2.15.3"))])
+@pytest.mark.parametrize(
+    "after", [*FROM_NOTHING, *(pytest.param(after, marks=pytest.mark.peer(since)) for since, after in NEWER)]
+)
 def test_both_servers_say_the_same(pair: tuple[ServerProcess, ServerProcess], after: str) -> None:
     """What is taken over and what is refused, and the words for it, are those of the released server."""
     reported = [_placed(reload(server, server.home / "server.conf", f"{BASE}{after}\n")) for server in pair]

@@ -105,3 +105,16 @@ def test_a_republished_message_is_not_an_api_request() -> None:
     ask(client, "STREAM.CREATE.T", {"name": "T"})
     client.send(wire.pub(b"s.a", b""))
     assert "error" not in ask(client, "STREAM.INFO.T", {})
+
+
+@pytest.mark.req("CON-RST-001")
+def test_a_reset_last_per_subject_consumer_misses_no_latest_value() -> None:
+    """After a reset, refjs delivers sequences 4 and 5 as well as the 6 and 7 that nats-server delivers."""
+    _, client = _serve("2.15.4")
+    client.send(b"".join(wire.pub(b"s." + token, b"") for token in b"a a b b c c".split()))
+    _put(client, "C", "name", ack_policy="explicit", deliver_policy="last_per_subject", filter_subject="s.>")
+    client.send(wire.pub(b"$JS.API.CONSUMER.MSG.NEXT.S.C", b"3", b"answer"))
+    client.send(wire.pub(received(client)[0].reply, b"+ACK") + wire.pub(b"s.b", b""))
+    ask(client, "CONSUMER.RESET.S.C", {})
+    client.send(wire.pub(b"$JS.API.CONSUMER.MSG.NEXT.S.C", b"9", b"answer"))
+    assert [int(each.reply.split(b".")[5]) for each in received(client)] == [4, 5, 6, 7]

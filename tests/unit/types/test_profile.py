@@ -58,5 +58,5 @@ def test_a_release_does_not_know_what_came_later() -> None:
     """What a later release brought is unknown to those before it, and nothing is unknown to the newest."""
     assert "allow_atomic" in profile("2.11.11").newer_members
     assert "allow_atomic" not in profile("2.12.0").newer_members
-    assert profile("2.12.8").newer_requests == {"CONSUMER.RESET"}
+    assert profile("2.12.8").newer_requests - profile("2.14.0").newer_requests == {"CONSUMER.RESET"}
     assert DEFAULT.newer_members == DEFAULT.newer_requests == frozenset()
