@@ -19,6 +19,7 @@ from tests.support.missing_tools import reason, require
 
 PROGRAMS: Final = Path(__file__).parents[1] / "interop" / "programs"
 BUILD: Final = Path(__file__).parents[2] / "build" / "interop"
+EXAMPLES: Final = Path(__file__).parents[2] / "examples"
 NATS_COMMAND: Final = "github.com/nats-io/natscli/nats@v0.5.1"
 BROWSERS: Final = ("chromium", "chromium-browser", "google-chrome", "chromium-headless-shell")
 PROMETHEUS_EXPORTER: Final = "github.com/nats-io/prometheus-nats-exporter@v0.20.2"
@@ -111,6 +112,29 @@ def program(language: str) -> list[str]:
     """Return the command that plays a scenario in ``language``; skip the test where its tools are missing."""
     BUILD.mkdir(parents=True, exist_ok=True)
     return _BUILDERS[language]()
+
+
+@cache
+def timer_cases(language: str) -> list[str]:
+    """Return the command that runs the timer cases in ``language``; skip the test if its tools are missing."""
+    if language == "python":
+        return [sys.executable, str(PROGRAMS / "python" / "timers.py")]
+    program(language)
+    if language == "javascript":
+        return ["node", str(BUILD / "javascript" / "timers.mjs")]
+    _run("go", "build", "-o", "timer-cases", "./timers", cwd=BUILD / "go")
+    return [str(BUILD / "go" / "timer-cases")]
+
+
+def example(language: str) -> tuple[list[str], Path]:
+    """Return the command and the folder for running a program in ``examples``, with the clients installed already."""
+    program(language)
+    if language == "go":
+        return ["go", "test", "-count=1", "-vet=off", "."], EXAMPLES / "go"
+    if language == "java":
+        return ["java", "-cp", f"{BUILD}/java/target/dependency/*", "RetryExample.java"], EXAMPLES / "java"
+    shutil.copy(EXAMPLES / "javascript" / "retry.test.mjs", BUILD / "javascript")
+    return ["node", "--test", "retry.test.mjs"], BUILD / "javascript"
 
 
 def node() -> str:
