@@ -13,6 +13,7 @@ from typing import Final, final
 
 from refjs.conform.corpus import Entry, choose, read
 from refjs.conform.interpreter import VectorRun
+from refjs.conform.login import AUTH_REQUIRED
 from refjs.conform.matching import PatternError
 from refjs.conform.run import token_of
 from refjs.conform.vector import Need, Repeat, Request, Step, Vector
@@ -37,6 +38,7 @@ def held_here() -> list[Entry]:
         for entry in read()
         if entry.vector.need is not Need.CONFIGURATION
         and entry.vector.until is None
+        and AUTH_REQUIRED not in entry.vector.features
         and entry.vector.id not in _NOT_HERE
     ]
 
