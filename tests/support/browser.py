@@ -19,6 +19,10 @@ from websockets.sync.client import ClientConnection, connect
 from tests.support.toolchains import chromium
 
 _TIMEOUT_SECONDS: Final = 60
+_SPECIAL_KEYS: Final[dict[str, dict[str, object]]] = {
+    "Tab": {"windowsVirtualKeyCode": 9},
+    "Enter": {"windowsVirtualKeyCode": 13, "text": "\r"},
+}
 _LISTENING: Final = re.compile(r"DevTools listening on (ws://\S+)")
 
 
@@ -27,7 +31,7 @@ def browser(home: Path, *, size: tuple[int, int] = (1280, 900)) -> Iterator[Brow
     """Start a browser that keeps its files in ``home``, with one page, and end it with all its processes."""
     options = (
         *("--headless", "--no-sandbox", "--disable-gpu", "--hide-scrollbars", "--remote-debugging-port=0"),
-        "--allow-file-access-from-files",
+        *("--allow-file-access-from-files", "--disable-background-networking", "--disable-component-update"),
     )
     with subprocess.Popen(
         [chromium(), *options, f"--user-data-dir={home}", f"--window-size={size[0]},{size[1]}", "about:blank"],
@@ -65,12 +69,16 @@ class Browser:
         """Go to an address, and wait for nothing."""
         self._call("Page.navigate", url=address)
 
-    def open(self, page: Path) -> None:
-        """Open a file and wait until its script says that it is ready, in ``data-ready`` of the root."""
-        self.visit(page.as_uri())
+    def open(self, page: Path | str) -> None:
+        """Open a file or a URL, and wait until its script sets ``data-ready`` on the root element."""
+        self.visit(page.as_uri() if isinstance(page, Path) else page)
+        self.wait_for("document.documentElement?.dataset.ready === 'yes'")
+
+    def wait_for(self, condition: str) -> None:
+        """Wait until a JavaScript expression is true."""
         until = time.monotonic() + _TIMEOUT_SECONDS
-        while self.ask("document.documentElement?.dataset.ready") != "yes":
-            assert time.monotonic() < until, f"the page is not ready: {self.errors}"
+        while not self.ask(condition):
+            assert time.monotonic() < until, f"{condition} stayed false: {self.errors}"
             time.sleep(0.02)
 
     def ask(self, expression: str) -> object:
@@ -92,7 +100,7 @@ class Browser:
 
     def key(self, key: str) -> None:
         """Press and release a key."""
-        text = {"text": key} if len(key) == 1 else {}
+        text = {"text": key} if len(key) == 1 else _SPECIAL_KEYS.get(key, {})
         self._call("Input.dispatchKeyEvent", type="keyDown", key=key, **text)
         self._call("Input.dispatchKeyEvent", type="keyUp", key=key)
         self.frame()
