@@ -48,6 +48,8 @@ def varz(source: PageSource) -> str:
     members.number("https_port", facts.https_port)
     members.raw("auth_timeout", in_seconds(options.security.timeout))
     members.number("max_control_line", options.max_control_line)
+    if options.profile.shows_connect_line:
+        members.number("max_connect_line", facts.max_connect_line or options.max_control_line)
     members.number("max_payload", options.max_payload)
     members.number("max_pending", facts.max_pending)
     for name in ("cluster", "gateway", "leaf", "mqtt", "websocket"):
@@ -102,6 +104,9 @@ def _add_configuration(members: Members, source: PageSource, facts: ServerFacts)
     operators = trust.operators if trust is not None else ()
     members.some_texts("trusted_operators_jwt", list(operators))
     members.some_raw("trusted_operators_claim", array([payload_of(each) for each in operators]) if operators else "")
+    if source.engine.profile.shows_connect_line:
+        members.some_texts("allowed_algorithms", list(source.engine.options.security.allowed_algorithms))
+        members.some_texts("key_algorithms", ["ed25519"])
     members.text("system_account", source.engine.accounts.system.name)
     members.raw("slow_consumer_stats", _PEERS % sums.slow_consumers)
     members.raw("stale_connection_stats", _PEERS % sums.stale)
