@@ -18,6 +18,8 @@ class LeafOptions:
     port: int = 0
     urls: tuple[str, ...] = ()
     """The ``host:port`` addresses at which leaf nodes can connect (LEAF-RMT-001)."""
+    ws_urls: tuple[str, ...] = ()
+    """The addresses at which leaf nodes can connect over WebSocket."""
     security: SecurityConfig | None = None
     """The users of the leaf node listener, or None if leaf nodes log in as the server's users (LEAF-AUT-001)."""
     account: str = ""

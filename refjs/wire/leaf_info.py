@@ -70,6 +70,7 @@ class LeafInfo:
         "tls_verify",
         "urls",
         "version",
+        "ws_urls",
     )
 
     def __init__(self, server_id: str = "", server_name: str = "", version: str = "") -> None:
@@ -105,6 +106,8 @@ class LeafInfo:
         self.exports: SubjectList | None = None
         """The subjects that the leaf node may publish to."""
         self.urls: list[str] = []
+        self.ws_urls: list[str] = []
+        """The addresses of the cluster's WebSocket listeners."""
         self.is_leaf_port = True
         """Whether the INFO came from a leaf node listener (LEAF-CON-006)."""
 
@@ -129,6 +132,7 @@ class LeafInfo:
             "client_id": self.client_id,
             "nonce": self.nonce,
             "cluster": self.cluster,
+            "ws_connect_urls": self.ws_urls,
             "domain": self.domain,
             "compression": self.compression,
             "connect_info": self.account != "",
@@ -168,7 +172,7 @@ def parse_info(text: bytes) -> LeafInfo | None:
     info.imports = _subjects(given.record("import"))
     info.exports = _subjects(given.record("export"))
     info.is_leaf_port = info.client_id != 0 and (given.flag("info_on_connect") or given.has("leafnode_urls"))
-    info.urls = given.texts("leafnode_urls")
+    info.urls, info.ws_urls = given.texts("leafnode_urls"), given.texts("ws_connect_urls")
     return None if given.failed else info
 
 

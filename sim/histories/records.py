@@ -653,6 +653,15 @@ class LeaksChecked(msgspec.Struct, frozen=True, tag="stocked", omit_defaults=Tru
 
 
 @final
+class CrossingsChecked(msgspec.Struct, frozen=True, tag="crossings", omit_defaults=True):
+    """The number of deliveries that crossed a leaf node connection, and the violations found among all deliveries."""
+
+    at: Nanos
+    deliveries: int
+    violations: tuple[str, ...] = ()
+
+
+@final
 class Failed(msgspec.Struct, frozen=True, tag="failed", omit_defaults=True):
     """A simulated run could not complete its work.
 
@@ -700,6 +709,7 @@ Record: TypeAlias = (
     | Placed
     | Listed
     | Position
+    | CrossingsChecked
     | Failed
     | Ended
 )

@@ -24,6 +24,7 @@ from sim.scenarios.custom import file_of, load_scenario
 from sim.scenarios.findings import FINDINGS
 from sim.scenarios.fuzz import concurrent_admin, conformance_traces, conformance_vectors, corruption, fuzz, small
 from sim.scenarios.gallery import scenario_of
+from sim.scenarios.leafnodes import leaf_clusters
 from sim.scenarios.machines import (
     admin_operations,
     clock_skew,
@@ -56,6 +57,7 @@ _ALL: Final = (
     multi_region(),
     admin_operations(),
     mirrors(),
+    leaf_clusters(),
     retention(),
     concurrent_writes(),
     mixed_workload(),

@@ -18,6 +18,7 @@ from refjs.broker.leafnodes.leafnode_login import CLUSTER_WITH_SPACES, SAME_CLUS
 from refjs.broker.leafnodes.leafnode_permissions import stays_here
 from refjs.broker.leafnodes.loop_detection import ERROR_TEXT, RETRY_DELAY, LoopDetection
 from refjs.engine import tracing
+from refjs.engine.announcement import Announcement
 from refjs.engine.closed_connections import STALE, reason_of
 from refjs.engine.connection import Connection
 from refjs.engine.engine import Engine
@@ -38,6 +39,7 @@ OLD_VERSION_DELAY: Final = 5 * SECOND
 _DUPLICATE: Final = "Duplicate Remote LeafNode Connection"
 _OLD_VERSION_TEXT: Final = "connection rejected since minimum version required is"
 _OF_SYSTEM: Final = (b"$SYS.REQ.", b"$SYS.DEBUG.")
+_OF_OTHER_ACCOUNTS: Final = (b"$SYS.REQ.ACCOUNT.PING.", b"$SYS.REQ.SERVER.PING.")
 
 
 @final
@@ -53,6 +55,7 @@ class LeafConnections:
         self.links: dict[ConnId, LeafLink] = {}
         self._timers: dict[ConnId, Timer] = {}
         self._loops = LoopDetection(engine.rng)
+        self._cluster_name = engine.options.cluster_name
 
     # -- connection lifecycle -----------------------------------------------------------------------------------
 
@@ -270,16 +273,27 @@ class LeafConnections:
                 self._router.dirty.append(link.connection)
                 self._fail(link.connection, _DUPLICATE)
 
-    def announce(self, urls: tuple[str, ...]) -> None:
-        """Send the leaf node URLs to all inbound leaf nodes if the URLs have changed (LEAF-RMT-001)."""
+    def announce(self, announcement: Announcement) -> None:
+        """Send changed URLs to all inbound leaf nodes (LEAF-RMT-001), and react to a new cluster name."""
         options = self._engine.options
-        if urls == options.leaf.urls:
+        if self._cluster_name != options.cluster_name:
+            self._cluster_name = options.cluster_name
+            self._reconnect_to_hubs()
+        urls, ws_urls = announcement.leafnode_urls or options.leaf.urls, announcement.ws_connect_urls
+        if (urls, ws_urls) == (options.leaf.urls, options.leaf.ws_urls):
             return
-        options.leaf = replace(options.leaf, urls=urls)
+        options.leaf = replace(options.leaf, urls=urls, ws_urls=ws_urls)
         for link in self.links.values():
             if link.connection.id not in self._remotes:
                 link.connection.out.append(encode.info(self._logins.info_update(link.connection)))
                 self._router.dirty.append(link.connection)
+
+    def _reconnect_to_hubs(self) -> None:
+        """Close the connections to hubs, which know this cluster by its former name (LEAF-CLU-003)."""
+        for conn in self._remotes:
+            connection = self._connections[conn]
+            connection.closing = connection.closing or "Cluster Name Conflict"
+            self._router.dirty.append(connection)
 
     def _info(self, connection: Connection, operation: InfoGiven) -> None:
         """Activate a connection to a hub when the hub confirms the login with an INFO message.
@@ -321,7 +335,7 @@ class LeafConnections:
         """Return the subject prefixes of the built-in services offered to leaf nodes (LEAF-DOM-001, LEAF-DOM-002)."""
         domain = self._engine.options.domain
         services = [f"$JS.{domain}.API.".encode()] if domain and self._engine.options.jetstream else []
-        return (*services, *(_OF_SYSTEM if account is self._engine.accounts.system else ()))
+        return (*services, *(_OF_SYSTEM if account is self._engine.accounts.system else _OF_OTHER_ACCOUNTS))
 
     def _begin(self, link: LeafLink) -> None:
         """Send this server's subscriptions to the remote server, and send a PING to measure the round-trip time.

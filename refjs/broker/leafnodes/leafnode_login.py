@@ -58,6 +58,7 @@ class LeafLogins:
         listener = options.leaf
         info = LeafInfo(options.server_id or options.server_name, options.server_name, options.profile.release)
         info.host, info.port, info.urls = listener.host, listener.port, list(listener.urls)
+        info.ws_urls = list(listener.ws_urls)
         info.tls_required = listener.tls_required
         info.tls_verify = listener.tls_verify
         info.max_payload = options.max_payload

@@ -57,8 +57,8 @@ class HubConnection(SocketConnection):
         loop = asyncio.get_running_loop()
         self.greeting: asyncio.Future[LeafInfo] = loop.create_future()
         self.over: asyncio.Future[Nanos] = loop.create_future()
-        self.learn: Callable[[list[str]], None] = lambda _: None
-        """A callback that receives the hub's alternative URLs whenever the hub sends an INFO update."""
+        self.learn: Callable[[LeafInfo], None] = lambda _: None
+        """A callback that receives each INFO update, which lists the hub's alternative URLs."""
         self._retry_after: Nanos = 0
         self._joined = False
         self._early: list[LeafOperation] = []
@@ -103,7 +103,7 @@ class HubConnection(SocketConnection):
         for operation in operations:
             info = parse_info(operation.record) if isinstance(operation, InfoGiven) else None
             if info is not None:
-                self.learn(info.urls)
+                self.learn(info)
 
     def close(self, reason: str, retry_after: Nanos = 0) -> None:
         self._retry_after = retry_after

@@ -122,13 +122,16 @@ class Urls:
         self._last = (self._last + 1) % len(self._known)
         return self._known[self._last]
 
+    def learn_from(self, info: LeafInfo) -> None:
+        """Learn the hub's WebSocket addresses if this remote uses WebSocket, and otherwise its leaf node ports."""
+        self.learn(info.ws_urls if self.configured[0].scheme in _WEB else info.urls)
+
     def learn(self, addresses: list[str]) -> None:
         """Replace the discovered URLs with the addresses that the hub now advertises.
 
-        A discovered URL has the scheme and the credentials of a configured URL. The hub advertises its leaf node
-        ports, so a remote that uses WebSocket ignores the addresses.
+        A discovered URL has the scheme and the credentials of a configured URL.
         """
-        if self._ignores_discovered or not addresses or self.configured[0].scheme in _WEB:
+        if self._ignores_discovered or not addresses:
             return
         current = self._known[self._last] if self._last >= 0 else None
         known = {where(url) for url in self.configured}
@@ -236,8 +239,8 @@ class HubRemote:
         if layer.state is None and self._wants_tls(url, info):
             await self._secure(layer, tls_name)
         self._attempts = 0
-        self._urls.learn(info.urls)
-        connection.learn = self._urls.learn
+        self._urls.learn_from(info)
+        connection.learn = self._urls.learn_from
         connection.join(options, info, layer.state)
 
     async def _secure(self, layer: TlsClientLayer, tls_name: str) -> None:

@@ -435,3 +435,12 @@ def test_leaf_connections_have_their_own_ping_settings(impatient: str) -> None:
     assert not watcher.closed
     net.pass_time(SECOND, hub, leaf)
     assert watcher.closed == "Stale Connection"
+
+
+@pytest.mark.req("LEAF-DOM-003")
+@pytest.mark.parametrize("subject", [b"ACCOUNT.PING.CONNZ", b"ACCOUNT.PING.STATZ", b"SERVER.PING.CONNZ"])
+def test_both_sides_answer_the_monitoring_requests_of_an_account(subject: bytes) -> None:
+    """An ordinary account sees its connections on the hub and on the leaf."""
+    for server in pair(Net()):
+        answers = server.client(b"SUB r 1", b"PUB $SYS.REQ.%b r 0" % subject, b"").take()
+        assert [answers.count(b'{"server":{"name":"%b"' % name) for name in (b"hub", b"leaf")] == [1, 1]

@@ -15,6 +15,7 @@ from refjs.server.options import LeafConfig, LeafRemote, ServerOptions
 from refjs.server.settings.urls import Url
 from refjs.testing.cluster import free_ports
 from refjs.testing.identities import credentials, user_key
+from refjs.wire.leaf_info import LeafInfo, parse_info
 from tests.support.serving import Serving
 from tests.unit.types.saved_files import ways_to_save
 
@@ -59,11 +60,14 @@ def test_a_server_that_left_the_hub_is_forgotten() -> None:
 
 
 @pytest.mark.req("LEAF-RMT-001", "LEAF-CON-009")
-def test_a_websocket_remote_ignores_advertised_leaf_ports() -> None:
-    """The advertised addresses do not speak WebSocket."""
-    urls = Urls(LeafRemote(("ws://web",)))
-    urls.learn(["hub:7422"])
-    assert turns(urls, 2) == ["web:80", "web:80"]
+def test_a_remote_learns_the_addresses_for_its_transport() -> None:
+    """A remote that uses WebSocket learns the hub's WebSocket addresses, and any other its leaf node ports."""
+    info = LeafInfo()
+    info.urls, info.ws_urls = ["hub:7422"], ["hub:8080"]
+    for scheme, expected in (("ws", ["seed:1", "hub:8080"]), ("tls", ["seed:1", "hub:7422"])):
+        urls = Urls(LeafRemote((f"{scheme}://seed:1",)))
+        urls.learn_from(parse_info(info.encode()) or LeafInfo())
+        assert turns(urls, 4) == expected * 2
 
 
 @pytest.mark.req("LEAF-RMT-001")

@@ -1,0 +1,271 @@
+"""Simulated servers that have routes within their own cluster, and leaf node connections to another cluster."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Final, final
+
+from refjs.cluster import codec
+from refjs.cluster.events import NodeEvent, PeerFound, PeerLost, PeerReceived, SendPeer
+from refjs.cluster.node import Node
+from refjs.cluster.options import ClusterOptions
+from refjs.engine.events import (
+    CloseConnection,
+    ConnectionClosed,
+    ConnectionOpened,
+    DeadlineReached,
+    HubReached,
+    LeafOpened,
+    LeafReceived,
+    Received,
+    Send,
+)
+from refjs.engine.leaf_options import LeafOptions, LeafRemoteOptions
+from refjs.engine.options import BrokerOptions
+from refjs.types.log_line import LogLine
+from refjs.types.units import SECOND, ConnId, Nanos, ServerId
+from refjs.wire.leaf import InfoGiven, LeafParser
+from refjs.wire.leaf_info import parse_info
+from refjs.wire.parser import Parser
+from sim.world.clock import Clock
+from sim.world.disk import SimDisk
+from sim.world.network import Network, Pipe
+from sim.world.server import Machine, ProcessState, Server
+from sim.world.tcp import TcpConnection
+from sim.world.world import NEVER, World
+
+_CLIENT: Final = ConnId(1)
+_LEAF_OPTIONS: Final = LeafOptions(port=7422, ping_interval=2 * SECOND, ping_max=2)
+_RECONNECT: Final[Nanos] = SECOND // 4
+_GREETING_TIMEOUT: Final[Nanos] = SECOND
+
+
+@final
+class SiteServer(Machine[NodeEvent]):
+    """A server of the cluster ``cluster``, with one directly attached client.
+
+    Set ``peers`` to the other servers of the cluster, and ``hubs`` to the servers that it may connect to as a leaf.
+    """
+
+    def __init__(self, world: World, network: Network, name: str, cluster: str) -> None:
+        self.name = name
+        self.cluster = cluster
+        self.peers: list[SiteServer] = []
+        self.hubs: list[SiteServer] = []
+        self.rng = world.stream(f"server {name}")
+        self.host: Server[NodeEvent] = Server(world, name, clock=Clock(0, 0), disk=SimDisk(world, self.rng.split()))
+        self.host.install(self)
+        self.node: Node | None = None
+        self.hub_connections = 0
+        """The number of connections that this server has opened to a hub."""
+        self.log: list[str] = []
+        self.on_start: Callable[[], None] = lambda: None
+        self.on_client_data: Callable[[bytes], None] = lambda _: None
+        self._world = world
+        self._network = network
+        self._has_power = True
+        self._routes: dict[str, tuple[Pipe, SiteServer, int]] = {}
+        """For each connected peer, the way to it and the generation of its process."""
+        self._links: dict[ConnId, _LinkEnd] = {}
+        self._inbound: dict[TcpConnection, _LinkEnd] = {}
+        self._last_conn = _CLIENT
+        self._parser = Parser()
+
+    # -- the process ----------------------------------------------------------------------------------------------
+
+    def boot(self, now: Nanos) -> None:
+        me = ServerId(self.name)
+        options = BrokerOptions(
+            server_name=me, server_id=me, cluster_name=self.cluster, jetstream=False, leaf=_LEAF_OPTIONS
+        )
+        cluster = ClusterOptions(me, [me], joins=True)
+        self.node = Node(options, cluster, disk=self.host.disk, now=now, seed=self.rng.next64())
+        self._has_power, self._parser = True, Parser()
+        self.host.receive(ConnectionOpened(_CLIENT, "10.0.0.1", 4222))
+        self.on_start()
+        for peer in self.peers:
+            if peer.node is not None:
+                there, back = self._network.pipe(self.name, peer.name), self._network.pipe(peer.name, self.name)
+                mine, theirs = self.host.generation, peer.host.generation
+                there.send(partial(peer.open_route, self, back, theirs, mine))
+                back.send(partial(self.open_route, peer, there, mine, theirs))
+        self._dial_later(0)
+
+    def step(self, event: NodeEvent, now: Nanos) -> None:
+        assert self.node is not None
+        for effect in self.node.step(event, now):
+            if isinstance(effect, SendPeer):
+                self._route(effect)
+            elif isinstance(effect, Send) and effect.conn == _CLIENT:
+                self.on_client_data(effect.data)
+            elif isinstance(effect, Send) and effect.conn in self._links:
+                self._links[effect.conn].write(effect.data)
+            elif isinstance(effect, CloseConnection) and effect.conn in self._links:
+                self._drop(self._links[effect.conn], effect.retry_after).close()
+            elif isinstance(effect, LogLine):
+                self.log.append(effect.text)
+
+    def next_deadline(self) -> Nanos:
+        return NEVER if self.node is None else self.node.next_deadline()
+
+    def deadline(self) -> NodeEvent:
+        return DeadlineReached()
+
+    def stopped(self, *, power: bool) -> None:
+        for end in self._links.values():
+            if power:
+                end.vanish()
+            else:
+                end.close()
+        for pipe, peer, generation in self._routes.values():
+            if not power:
+                pipe.send(partial(peer.close_route, self.name, generation, self.host.generation - 1))
+        self.node, self._has_power = None, not power
+        self._routes, self._links, self._inbound = {}, {}, {}
+
+    def send_as_client(self, data: bytes) -> None:
+        """Pass protocol data from the attached client to the server."""
+        self.host.receive(Received(_CLIENT, self._parser.feed(data)))
+
+    # -- routes ---------------------------------------------------------------------------------------------------
+
+    def open_route(self, peer: SiteServer, pipe: Pipe, mine: int, theirs: int) -> None:
+        """Complete the route handshake between this server's process ``mine`` and the peer's process ``theirs``."""
+        known = self._routes.get(peer.name)
+        if mine == self.host.generation and (known is None or known[2] < theirs):
+            self._routes[peer.name] = pipe, peer, theirs
+            self.host.receive(PeerFound(ServerId(peer.name)))
+
+    def close_route(self, peer: str, mine: int, theirs: int) -> None:
+        """Notice that the peer's process ``theirs`` has closed its route."""
+        if self._has_route(peer, mine, theirs):
+            del self._routes[peer]
+            self.host.receive(PeerLost(ServerId(peer)))
+
+    def read_route(self, peer: str, mine: int, theirs: int, frame: bytes) -> None:
+        """Receive a frame, unless its route has been closed or replaced."""
+        if self._has_route(peer, mine, theirs):
+            self.host.receive(PeerReceived(codec.decode(frame)))
+
+    def _has_route(self, peer: str, mine: int, theirs: int) -> bool:
+        return mine == self.host.generation and peer in self._routes and self._routes[peer][2] == theirs
+
+    def _route(self, effect: SendPeer) -> None:
+        if effect.peer in self._routes:
+            pipe, peer, generation = self._routes[effect.peer]
+            frame = codec.encode(effect.message)
+            pipe.send(partial(peer.read_route, self.name, generation, self.host.generation, frame))
+
+    # -- inbound leaf node connections (``sim.world.tcp.Listener``) -----------------------------------------------
+
+    def accept(self, connection: TcpConnection) -> bool:
+        """Accept a leaf node unless the server is down."""
+        if self.host.life is ProcessState.DOWN:
+            return False
+        end = self._inbound[connection] = self._add_link(is_inbound=True)
+        end.connection = connection
+        self.host.receive(LeafOpened(end.conn, connection.client, 1))
+        return True
+
+    def received(self, connection: TcpConnection, data: bytes) -> None:
+        """Pass a leaf node's data to the server."""
+        self._inbound[connection].received(connection, data)
+
+    def hung_up(self, connection: TcpConnection) -> None:
+        """Notify the server that a leaf node has closed its connection."""
+        self.lose_link(self._inbound[connection])
+
+    def powered(self) -> bool:
+        """Return whether the server's machine has power."""
+        return self._has_power
+
+    # -- outbound leaf node connections ---------------------------------------------------------------------------
+
+    def _dial_later(self, delay: Nanos) -> None:
+        if self.hubs:
+            self._world.after(delay + self.rng.below(_RECONNECT), partial(self._dial, self.host.generation))
+
+    def _dial(self, generation: int) -> None:
+        if generation != self.host.generation:
+            return
+        hub, end = self.hubs[self.rng.below(len(self.hubs))], self._add_link(is_inbound=False)
+        self.hub_connections += 1
+        end.connection = TcpConnection(self._network, end, hub, self.name, hub.name)
+        self._world.after(_GREETING_TIMEOUT, partial(self._expect_greeting, end))
+
+    def _expect_greeting(self, end: _LinkEnd) -> None:
+        if end.awaits_greeting and end.conn in self._links:
+            self._drop(end, 0).close()
+
+    # -- both directions ------------------------------------------------------------------------------------------
+
+    def _add_link(self, *, is_inbound: bool) -> _LinkEnd:
+        self._last_conn = ConnId(self._last_conn + 1)
+        end = self._links[self._last_conn] = _LinkEnd(self, self._last_conn, is_inbound=is_inbound)
+        return end
+
+    def lose_link(self, end: _LinkEnd) -> None:
+        """Notify the server that the other side has closed a leaf node connection."""
+        if end.conn in self._links:
+            self.host.receive(ConnectionClosed(self._drop(end, 0).conn))
+
+    def _drop(self, end: _LinkEnd, retry_after: Nanos) -> _LinkEnd:
+        del self._links[end.conn]
+        if end.is_inbound and end.connection is not None:
+            del self._inbound[end.connection]
+        else:
+            self._dial_later(max(retry_after, _RECONNECT))
+        return end
+
+
+@final
+class _LinkEnd:
+    """One server's end of a leaf node connection. An outbound end is a ``sim.world.tcp.Caller``."""
+
+    def __init__(self, server: SiteServer, conn: ConnId, *, is_inbound: bool) -> None:
+        self.conn = conn
+        self.is_inbound = is_inbound
+        self.awaits_greeting = not is_inbound
+        self.connection: TcpConnection | None = None
+        self._server = server
+        self._parser = LeafParser()
+
+    def connected(self, _connection: TcpConnection) -> None:
+        """Do nothing, because the hub speaks first."""
+
+    def received(self, connection: TcpConnection, data: bytes) -> None:
+        operations = self._parser.feed(data)
+        if self.awaits_greeting and operations:
+            greeting = operations.pop(0)
+            info = parse_info(greeting.record) if isinstance(greeting, InfoGiven) else None
+            assert info is not None, "a hub must send INFO first"
+            self.awaits_greeting = False
+            self._server.host.receive(HubReached(self.conn, connection.server, 7422, LeafRemoteOptions(), info))
+        if operations:
+            self._server.host.receive(LeafReceived(self.conn, operations))
+
+    def disconnected(self, _connection: TcpConnection) -> None:
+        self._server.lose_link(self)
+
+    def write(self, data: bytes) -> None:
+        assert self.connection is not None
+        if self.is_inbound:
+            self.connection.answer(data)
+        else:
+            self.connection.send(data)
+
+    def close(self) -> None:
+        assert self.connection is not None
+        if self.is_inbound:
+            self.connection.close()
+        else:
+            self.connection.hang_up()
+
+    def vanish(self) -> None:
+        """End the connection without notifying the other side."""
+        assert self.connection is not None
+        if self.is_inbound:
+            self.connection.vanish()
+        else:
+            self.connection.over = True
