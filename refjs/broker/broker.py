@@ -331,8 +331,7 @@ class Broker:
             self.events.publish_shutdown("LAMEDUCK")
         self.sharing.cluster_named()
         self.clients.announce(announcement)
-        if announcement.leafnode_urls:
-            self.leafnodes.announce(announcement.leafnode_urls)
+        self.leafnodes.announce(announcement)
 
     def run_until_idle(self) -> None:
         """Run all pending work and fire due timers until the broker is idle."""

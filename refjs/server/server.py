@@ -461,6 +461,12 @@ class Server:
         self.broker.options.cluster_name = positions.cluster
         self._node.turn(Announced(self._announcement()))
 
+    def _cluster_name(self) -> str:
+        """Return the cluster name. A standalone server can have one too, by which a hub knows it (LEAF-CLU-003)."""
+        if self._routes is not None:
+            return self._routes.hello().cluster
+        return self.options.cluster.name if self.options.cluster is not None else ""
+
     def _announcement(self, *, lame_duck: bool = False) -> Announcement:
         """Return the INFO fields with the addresses of this server and its cluster peers."""
         said = self.listeners.announcement(lame_duck=lame_duck)
@@ -499,7 +505,7 @@ class Server:
             xkey=self._keys.xkey,
             leaf=self._leafnodes.options() if self._leafnodes is not None else LeafOptions(),
             websocket_security=own_security(self.options),
-            cluster_name=self._routes.hello().cluster if self._routes is not None else "",
+            cluster_name=self._cluster_name(),
         )
 
     def _new_machine(self, options: BrokerOptions) -> tuple[Machine, Node | None]:

@@ -13,7 +13,7 @@ from refjs.testing.peer import ServerProcess
 
 def page(server: ServerProcess, path: str) -> Any:  # noqa: ANN401 - any JSON
     """Return a monitoring page of ``server``."""
-    with urllib.request.urlopen(f"{server.monitor_url}/{path}", timeout=60) as response:  # noqa: S310 - loopback
+    with urllib.request.urlopen(f"{server.monitor_url}/{path}", timeout=60) as response:
         return json.load(response)
 
 
@@ -24,7 +24,13 @@ class Site:
     """
 
     def __init__(
-        self, kind: Callable[..., ServerProcess], name: str, size: int, hub: Site | None = None, *, is_named: bool = True
+        self,
+        kind: Callable[..., ServerProcess],
+        name: str,
+        size: int,
+        hub: Site | None = None,
+        *,
+        is_named: bool = True,
     ) -> None:
         self.name = name
         self.replicas = size

@@ -19,6 +19,7 @@ from nats.errors import Error
 from refjs.testing.peer import RealServer, RefjsServer
 from tests.support.cluster_load import connect, until
 from tests.support.leaf_sites import Site
+from tests.support.leafnode_sides import RefjsSide
 
 KINDS: Final = {"refjs": RefjsServer, "nats": RealServer}
 SECONDS: Final = 120.0
@@ -193,6 +194,15 @@ def test_every_message_arrives_once(hub_kind: str, hubs: int, leaf_kind: str, le
         asyncio.run(scenario(hub, leaf))
 
 
+@pytest.mark.req("LEAF-CLU-003", "LEAF-CON-010")
+def test_a_standalone_server_has_the_name_in_its_cluster_block() -> None:
+    """The name counts without a cluster port, on the hub and on the leaf."""
+    with RefjsSide('cluster {name: same}\nleafnodes: {listen: "127.0.0.1:-1"}') as hub:
+        remote = f'leafnodes: {{remotes: [{{url: "nats://127.0.0.1:{hub.leaf_port}"}}]}}'
+        with RefjsSide(f"cluster {{name: same}}\n{remote}") as leaf:
+            assert leaf.logs("remote leafnode has same cluster name")
+
+
 @pytest.mark.req("LEAF-CLU-003")
 @pytest.mark.parametrize(
     "leaf_kind",
@@ -205,5 +215,8 @@ def test_a_leaf_cluster_without_a_name_gets_no_duplicates(leaf_kind: str) -> Non
         async with clients_of(hub, leaf) as clients:
             await check_delivery(clients)
 
-    with Site(RefjsServer, "hub", 2, is_named=False) as hub, Site(KINDS[leaf_kind], "leaf", 2, hub, is_named=False) as leaf:
+    with (
+        Site(RefjsServer, "hub", 2, is_named=False) as hub,
+        Site(KINDS[leaf_kind], "leaf", 2, hub, is_named=False) as leaf,
+    ):
         asyncio.run(scenario(hub, leaf))
