@@ -53,6 +53,7 @@ _BY_SUBJECT: Final = {
     "$O.": Level.OBJECT_STORE,
 }
 _BY_RULE: Final = {
+    "PRO-CON-007": Level.HEADERS,
     "PRO-DLV-008": Level.HEADERS,
     "PRO-AUT-": Level.AUTHENTICATION,
     "PRO-PRM-": Level.AUTHENTICATION,

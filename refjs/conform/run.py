@@ -224,11 +224,17 @@ class _Runner:
         return outcome
 
     def confirmed(self, outcomes: list[Outcome]) -> list[Outcome]:
-        """Return ``outcomes`` after rerunning the failed vectors one at a time, if only a few have failed."""
+        """Return ``outcomes`` after rerunning the failed vectors, if only a few have failed.
+
+        Each vector runs alone, except for core vectors, which put no load on the server and mostly wait for a timeout.
+        """
         failed = [each.entry for each in outcomes if each.failure is not None and not each.failure.is_imitation]
         if len(failed) > min(_CHANCE_MAX, len(outcomes) // _CHANCE_MAX):
             return outcomes
-        again = {id(entry): self.check(entry, " again") for entry in failed}
+        light = [each for each in failed if each.vector.need is None and "jetstream" not in each.vector.features]
+        rerun = partial(self.check, time=" again")
+        [together] = side_by_side(rerun, [(light, len(light))])
+        again = {id(each.entry): each for each in [*together, *(rerun(each) for each in failed if each not in light)]}
         return [again.get(id(each.entry), each) for each in outcomes]
 
     def check_alone(self, entry: Entry) -> Outcome:
