@@ -1,4 +1,7 @@
-"""Rules for reloading the ``leafnodes`` block. A reload may only add, remove or disable remotes (CFG-RLD-004)."""
+"""Rules for reloading the ``leafnodes`` block (CFG-RLD-004).
+
+A reload may add, remove or disable remotes, and change the TLS and compression settings for new connections.
+"""
 
 from __future__ import annotations
 
@@ -8,19 +11,19 @@ from typing import Final, TypeAlias
 
 from refjs.account.config import GLOBAL
 from refjs.server.log.go_text import go_flag, go_seconds
-from refjs.server.options import LeafConfig, LeafRemote
+from refjs.server.options import LeafConfig, LeafRemote, TlsConfig
 from refjs.server.settings.urls import redacted
 from refjs.types.time_text import format_duration
 
 _UNSUPPORTED: Final = "config reload not supported for LeafNode:"
 
-RemoteKey: TypeAlias = "tuple[tuple[str, ...], str]"
-"""The identity of a leaf node remote, which consists of its URLs and its local account."""
+RemoteKey: TypeAlias = "tuple[tuple[str, ...], str, str]"
+"""The identity of a leaf node remote, which consists of its URLs, its local account and its credentials file."""
 
 
 def key_of(remote: LeafRemote) -> RemoteKey:
     """Return the key that identifies a leaf node remote across configuration reloads."""
-    return remote.urls, remote.account or GLOBAL
+    return remote.urls, remote.account or GLOBAL, remote.credentials
 
 
 def _list(subjects: tuple[str, ...]) -> str:
@@ -43,7 +46,7 @@ _FIXED: Final[tuple[tuple[str, Callable[[LeafConfig], str]], ...]] = (
     ("MaxPingsOut", lambda c: str(c.ping_max)),
 )
 _FIXED_OF_REMOTES: Final[tuple[tuple[str, Callable[[LeafRemote], str]], ...]] = (
-    ("Credentials", lambda r: r.credentials),
+    ("TLSTimeout", lambda r: go_seconds((r.tls or TlsConfig()).timeout)),
     ("Hub", lambda r: go_flag(r.hub)),
     ("DenyImports", lambda r: _list(r.deny_imports)),
     ("DenyExports", lambda r: _list(r.deny_exports)),
@@ -72,18 +75,26 @@ def refusals(old: LeafConfig | None, new: LeafConfig | None) -> Iterator[str]:
 
 
 def _rest(before: LeafConfig, after: LeafConfig) -> bool:
-    """Return whether two leaf node configurations differ, ignoring added, removed, enabled and disabled remotes."""
+    """Return whether two leaf node configurations differ in a setting that cannot be reloaded."""
     known = {key_of(remote): remote for remote in before.remotes}
-    same = all(_enabled(known.get(key_of(remote), remote)) == _enabled(remote) for remote in after.remotes)
-    return not same or _without_remotes(before) != _without_remotes(after)
+    same = all(
+        _fixed_of_remote(known.get(key_of(remote), remote)) == _fixed_of_remote(remote) for remote in after.remotes
+    )
+    return not same or _fixed_of_block(before) != _fixed_of_block(after)
 
 
-def _enabled(remote: LeafRemote) -> LeafRemote:
-    return replace(remote, disabled=False)
+def _fixed_of_remote(remote: LeafRemote) -> LeafRemote:
+    return replace(remote, disabled=False, compression="", tls=_fixed_of_tls(remote.tls))
 
 
-def _without_remotes(config: LeafConfig) -> LeafConfig:
-    return replace(config, remotes=())
+def _fixed_of_block(config: LeafConfig) -> LeafConfig:
+    return replace(config, remotes=(), compression="", tls=_fixed_of_tls(config.tls))
+
+
+def _fixed_of_tls(tls: TlsConfig | None) -> TlsConfig | None:
+    if tls is None:
+        return None
+    return TlsConfig(timeout=tls.timeout, verify_and_map=tls.verify_and_map, pinned_certs=tls.pinned_certs)
 
 
 def changes(old: LeafConfig | None, new: LeafConfig | None) -> Iterator[str]:
@@ -101,4 +112,5 @@ def changes(old: LeafConfig | None, new: LeafConfig | None) -> Iterator[str]:
 
 def _name(remote: LeafRemote) -> str:
     urls = " ".join(f'"{redacted(url)}"' for url in remote.urls)
-    return f'Remote urls=[{urls}], account="{remote.account or GLOBAL}"'
+    credentials = f', credentials="{remote.credentials}"' if remote.credentials else ""
+    return f'Remote urls=[{urls}], account="{remote.account or GLOBAL}"{credentials}'

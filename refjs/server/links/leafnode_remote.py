@@ -180,6 +180,10 @@ class HubRemote:
         """Start connecting to the hub."""
         self._task = asyncio.create_task(self._run())
 
+    def reload(self, remote: LeafRemote) -> None:
+        """Use the TLS settings of ``remote`` for the next connection."""
+        self._remote = remote
+
     def rest(self) -> None:
         """Stop reconnecting to the hub, but keep the current connection open."""
         if self._task is not None:

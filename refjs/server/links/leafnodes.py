@@ -49,7 +49,8 @@ class LeafNodes:
             self.port = bound_port(self._socket)
 
     def check(self, server: ServerOptions) -> None:
-        """Raise ``StartError`` if a configured leaf node remote has an invalid URL or an unknown local account."""
+        """Raise ``StartError`` if the TLS settings are invalid, or a remote has a bad URL or an unknown account."""
+        _settings(server.leafnodes or LeafConfig())
         names = {GLOBAL, *(account.name for account in server.security.accounts)}
         for remote in (server.leafnodes or LeafConfig()).remotes:
             leafnode_remote.Urls(remote)
@@ -105,8 +106,10 @@ class LeafNodes:
         self._run_remotes(node)
 
     def reload(self, config: LeafConfig, node: EventLoop) -> None:
-        """Disconnect from removed or disabled remotes, and connect to new remotes (CFG-RLD-004)."""
-        self._config = replace(self._config, remotes=config.remotes)
+        """Load the certificates again, and start or stop connecting to changed remotes (CFG-RLD-004)."""
+        self._config, self._tls = config, _settings(config)
+        options = node.broker.options
+        options.leaf = replace(options.leaf, tls_verify=self.options().tls_verify)
         self._run_remotes(node)
 
     def _run_remotes(self, node: EventLoop) -> None:
@@ -117,6 +120,8 @@ class LeafNodes:
             if key not in self._running:
                 self._running[key] = leafnode_remote.HubRemote(remote, self._config.reconnect, node)
                 self._running[key].start()
+            else:
+                self._running[key].reload(remote)
 
     def views(self) -> list[RemoteView]:
         """Return the monitoring data for the leaf node remotes."""

@@ -5,11 +5,14 @@ from __future__ import annotations
 import re
 import signal
 import time
+from pathlib import Path
 
 import pytest
 
+from refjs.testing.identities import account_key, credentials, user_key, user_token
 from refjs.testing.peer import RealServer, ServerProcess
 from tests.differential.following import FollowingServer
+from tests.support.certificates import Authority
 from tests.support.leafnode_sides import SECONDS, RealSide
 
 HUB = 'server_name: HUB\nleafnodes: {listen: "127.0.0.1:-1"}'
@@ -68,3 +71,39 @@ def test_remotes_come_and_go_with_a_reload() -> None:
             for each in (ours, real)
         )  # nats-server tells of several remotes in any order, and since 2.15.3 of their addresses
         assert said == heard
+
+
+def _reload(server: ServerProcess, old: str, new: str, *signs: str) -> None:
+    """Replace a part of the server's configuration, and reload it successfully."""
+    path, before = server.home / "server.conf", len(server.log)
+    path.write_text(path.read_text().replace(old, new))
+    server.send_signal(signal.SIGHUP)
+    assert said_since(server, before, ("Reloaded server configuration", *signs)), server.log[before:]
+
+
+@pytest.mark.req("CFG-RLD-004")
+@pytest.mark.long
+@pytest.mark.parametrize("kind", [FollowingServer, pytest.param(RealServer, marks=pytest.mark.peer("2.15.3"))])
+def test_certificates_and_credentials_are_rotated_by_a_reload(
+    kind: type[FollowingServer | RealServer], tmp_path: Path
+) -> None:
+    """A leaf connects after the hub has reloaded its certificate, and after its own reload to another authority."""
+    first, second, third = (Authority(tmp_path, name) for name in ("first", "second", "third"))
+    pair = first.server("old")
+    tls = f'tls {{cert_file: "{pair.cert_file}", key_file: "{pair.key_file}"}}'
+    for name in ("one", "two"):
+        user = user_key()
+        (tmp_path / f"{name}.creds").write_text(credentials(user_token(user, account_key()), user))
+    with kind(config=f'leafnodes {{listen: "127.0.0.1:-1", {tls}}}', jetstream=False) as hub:
+        port = re.findall(r"leafnode connections on \S*:(\d+)", hub.log)[0]
+        settings = f'credentials: "{tmp_path}/one.creds", tls {{ca_file: "{second.ca_file}"}}'
+        with kind(config=configuration(f'{{url: "tls://localhost:{port}", {settings}}}'), jetstream=False) as leaf:
+            assert leaf.wait_for_log("unknown authority"), leaf.log
+            second.server("old")  # The same files, as a certificate manager writes them.
+            _reload(hub, "", "", "JetStream using domains")
+            third.server("new")
+            _reload(hub, "/old-", "/new-")
+            before = len(leaf.log)
+            _reload(leaf, "one.creds", "two.creds", 'one.creds" removed')
+            assert said_since(leaf, before, ("unknown authority",)), leaf.log
+            _reload(leaf, "second.pem", "third.pem", "JetStream using domains")
