@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final, final
 
-from refjs.api_json.fields import INT, TEXT, TEXTS, Record, Struct, decode_optional, is_empty_request
+from refjs.api_json.fields import INT, TEXT, TEXTS, Record, Struct, decode, decode_optional, is_empty_request
 from refjs.api_json.stream_config_request import PLACEMENT
 from refjs.errors import table
 from refjs.errors.table import ApiError
@@ -57,18 +57,18 @@ def decode_peer(body: bytes, kind: str, profile: Profile) -> str | ApiError:
 
     ``kind`` is the type of the response to the request.
     """
-    record = decode_optional(body, _PEER[kind], profile)
+    record = decode(body, _PEER[kind], profile)
     return record if isinstance(record, ApiError) else record.text("peer") or table.BAD_REQUEST
 
 
 def decode_server(body: bytes, profile: Profile) -> str | ApiError:
     """Decode the name or ID of the server to remove from the cluster (CLU-MET-007)."""
-    return _server(decode_optional(body, _REMOVE, profile))
+    return _server(decode(body, _REMOVE, profile))
 
 
 def decode_evacuated(body: bytes, profile: Profile) -> str | ApiError:
     """Decode the name or ID of the server whose streams are to be moved to other servers (CLU-CHG-007)."""
-    return _server(decode_optional(body, _EVACUATE, profile))
+    return _server(decode(body, _EVACUATE, profile))
 
 
 def _server(record: Record | ApiError) -> str | ApiError:
@@ -82,7 +82,7 @@ def decode_move(body: bytes, profile: Profile) -> MoveRequest | ApiError:
 
     The ``cluster`` and ``domain`` fields are ignored, because a stream can move only within one cluster.
     """
-    record = decode_optional(body, _MOVE, profile)
+    record = decode(body, _MOVE, profile)
     return record if isinstance(record, ApiError) else MoveRequest(record.text("server"), record.texts("tags") or [])
 
 
@@ -90,5 +90,5 @@ def decode_rescue(body: bytes, profile: Profile) -> int | ApiError:
     """Decode the requested quorum size for the metadata group from a META.RESCUE request (CLU-MET-010)."""
     if is_empty_request(body):
         return table.BAD_REQUEST
-    record = decode_optional(body, _RESCUE, profile)
+    record = decode(body, _RESCUE, profile)
     return record if isinstance(record, ApiError) else record.integer("quorum_needed")

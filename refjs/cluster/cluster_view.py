@@ -22,7 +22,7 @@ from refjs.raft.node import Raft
 from refjs.raft.state import Role
 from refjs.replica.metadata_entries import AssignStream
 from refjs.types.capability import Capability
-from refjs.types.config import Placement, StreamConfig
+from refjs.types.config import Placement, StorageKind, StreamConfig
 from refjs.types.group_names import stream_group_name
 from refjs.types.peer_id import peer_id
 from refjs.types.plain import decode_stream_config
@@ -74,6 +74,12 @@ class GroupedClusterView(ClusterView):
         info.traffic_account = self._options.security.system_account
         info.replicas = [each for each in self.members(group.name) if each.name != info.leader]
         if assignment.move is not None:
+            listed, now = info.servers(), self._logs.now
+            joining = [ServerId(each) for each in assignment.peers if each not in listed]
+            info.replicas += [
+                PeerInfo(each, current=False, offline=not self._roster.online(each, now)) for each in joining
+            ]
+            info.replicas.sort(key=lambda peer: peer.name)
             info.desired = _desired(assignment, group)
         return info
 
@@ -139,11 +145,22 @@ class GroupedClusterView(ClusterView):
         return None
 
     def why_it_stays(self, assignment: AssignStream, wanted: StreamConfig) -> ApiError | None:
-        refused, keep = why_it_stays(assignment, wanted), self._may_stay(assignment, wanted)
+        keep = self._may_stay(assignment, wanted)
+        refused = why_it_stays(assignment, wanted) or self._check_growth(assignment, wanted)
         if refused is not None or keep == assignment.peers:
             return refused
         chosen = self._logs.choose(wanted, keep)
         return chosen if isinstance(chosen, ApiError) else None
+
+    def _check_growth(self, assignment: AssignStream, wanted: StreamConfig) -> ApiError | None:
+        """Return an error if one of a stream's servers cannot reserve the increase in ``max_bytes`` (CLU-CHG-008)."""
+        before, in_memory = decode_stream_config(assignment.config), wanted.storage is StorageKind.MEMORY
+        growth = wanted.max_bytes - max(before.max_bytes, 0)
+        for peer in assignment.peers if growth > 0 and is_placed_alike(before, wanted) else []:
+            status = self._roster.status(ServerId(peer))
+            if status is not None and 0 <= (status.free_memory if in_memory else status.free_storage) < growth:
+                return table.MEMORY_RESOURCES_EXCEEDED if in_memory else table.STORAGE_RESOURCES_EXCEEDED
+        return None
 
     def _may_stay(self, assignment: AssignStream, wanted: StreamConfig) -> list[str]:
         """Return the stream's current servers that may keep their replicas after a configuration update.

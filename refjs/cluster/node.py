@@ -128,7 +128,7 @@ class Node:
             process=process,
         )
         if self.broker.jetstream is not None:
-            MetadataRequests(self.broker.engine, self.broker.jetstream, self.broker.jetstream.streams)
+            MetadataRequests(self.broker.engine, self.broker.jetstream, self.broker.jetstream.streams, self._id_of)
         accounts = self.broker.accounts.by_name
         self._interest = ClusterInterest(cluster.me, rng.next64(), others, accounts, self._outgoing, now)
         self.broker.accounts.watchers.append(self._interest)
@@ -483,6 +483,15 @@ class Node:
             leader=ServerId("") if jetstream is None else self._logs.groups[META].raft.leader,
             asleep=[] if jetstream is None else jetstream.sleeping_accounts(),
         )
+
+    def _id_of(self, server: str) -> str:
+        """Return the ID of the server called ``server``, or an empty string if that server is offline."""
+        source = self.broker.source
+        if server == self.cluster.me:
+            return source.server_id
+        if not self._roster.online(ServerId(server), self._logs.now):
+            return ""
+        return next((route.server_id for route in source.process.routes() if route.name == server), server)
 
     def _known(self, account: str, about: str) -> list[tuple[str, bytes]]:
         """Answer another server's query with one response for each stream of ``account`` that this server leads."""

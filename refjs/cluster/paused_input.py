@@ -21,6 +21,7 @@ from refjs.types.message import Message
 from refjs.types.rng import Rng
 from refjs.types.units import ConnId, Nanos, Subject
 from refjs.wire.leaf import LeafMessage
+from refjs.wire.operations import Connect
 
 Input: TypeAlias = Received | LeafReceived | ConnectionClosed
 
@@ -123,6 +124,9 @@ class PausedInput:
 
     def _pass_on(self, event: Input, now: Nanos) -> Input | None:
         """Pass the operations before the first paused message to the broker, and return the remaining operations."""
+        if isinstance(event, Received) and len(event.operations) > 1 and isinstance(event.operations[0], Connect):
+            self._broker.take(Received(event.conn, event.operations[:1]), now)  # This determines the account.
+            event = Received(event.conn, event.operations[1:])
         count = -1 if isinstance(event, ConnectionClosed) else self._first_paused(event.conn, event.operations)
         if count == 0:
             return event

@@ -101,10 +101,11 @@ def replicas_of(config: ConsumerConfig, stream: StreamConfig) -> int:
     """Return the number of replicas that a consumer requests (CLU-PLC-005).
 
     An ephemeral consumer on a stream with limits retention has one replica by default. Durable consumers, and all
-    consumers on interest or work queue streams, default to the stream's replica count.
+    consumers on interest or work queue streams, default to the stream's replica count. A consumer never has more
+    replicas than its stream, even if the stream was scaled down later.
     """
     inherits = config.durable_name or stream.retention is not Retention.LIMITS
-    return config.num_replicas or (stream.num_replicas if inherits else 1)
+    return min(config.num_replicas, stream.num_replicas) or (stream.num_replicas if inherits else 1)
 
 
 def check(config: ConsumerConfig, stream: StreamConfig, profile: Profile = DEFAULT) -> ApiError | None:

@@ -25,8 +25,8 @@ accounts {
 }
 system_account: SYS
 """
-_LEADERS: Final = re.compile(r"\bn[123]\b\*?|\byes\b")
-"""Who leads, and which servers are named in which order, is chance."""
+_LEADERS: Final = re.compile(r"\bn[123]\b\*?|\byes\b| / INTERSECT|(?<=-R\d[FM]-)\w{8}|current=(true |false)")
+"""The parts of the output that depend on who leads, and the random parts of Raft group names."""
 
 _LINES: Final = (
     ("ann", "stream add ORDERS --subjects=orders.> --replicas=3 --defaults"),
@@ -36,11 +36,20 @@ _LINES: Final = (
     ("ann", "consumer cluster step-down ORDERS C"),
     ("ann", "stream report"),
     ("ann", "consumer report ORDERS"),
+    ("ann", "stream cluster balance"),
+    ("ann", "consumer cluster balance ORDERS"),
+    ("ann", "consumer cluster evacuate ORDERS C n1 --force"),
+    ("admin", "server stream-check --health"),
+    ("admin", "server consumer-check --health"),
     ("ann", "stream cluster peer-remove ORDERS n1 --force"),
     ("ann", "stream edit ORDERS --replicas=1 --force"),
     ("ann", "server check stream --stream=ORDERS"),
     ("admin", "server report jetstream"),
     ("admin", "server report health"),
+    ("admin", "server report accounts"),
+    ("admin", "server report connections"),
+    ("admin", "server report leafnodes"),
+    ("admin", "server report downgrade 0"),
     ("admin", "server check meta --expect=3 --lag-critical=100 --seen-critical=10s"),
     ("admin", "server raft step-down --force"),
 )
@@ -64,13 +73,17 @@ def _until(cluster: ClusterProcesses, line: str, home: Path) -> None:
     raise AssertionError(f"{line}: never")
 
 
-@pytest.mark.req("CLU-CHG-001", "CLU-CHG-005", "CLU-CHG-006", "CLU-MET-006")
+@pytest.mark.req("CLU-CHG-001", "CLU-CHG-005", "CLU-CHG-006", "CLU-MET-006", "CLU-CHG-010", "EVT-MON-016")
 def test_an_operator_of_a_cluster_sees_no_difference(pair: Pair, tmp_path: Path) -> None:
     """Every command ends alike, and says the same, but for who leads and for figures."""
     for user, line in _LINES:
+        if "stream-check" in line:
+            time.sleep(2)  # Followers learn of the last commit with the next heartbeat.
         (code, expected), (ours, seen) = [ask(cluster.servers["n1"], user, line, tmp_path) for cluster in pair]
         assert (line, ours) == (line, code), seen
-        if "report" in line or "check" in line:
+        if line.split()[1].endswith("-check"):
+            assert sorted(_plain(seen)) == sorted(_plain(expected)), line
+        elif "report" in line or "check" in line:
             assert _plain(seen) == _plain(expected), line
 
 

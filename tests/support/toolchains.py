@@ -23,6 +23,7 @@ EXAMPLES: Final = Path(__file__).parents[2] / "examples"
 NATS_COMMAND: Final = "github.com/nats-io/natscli/nats@v0.5.1"
 BROWSERS: Final = ("chromium", "chromium-browser", "google-chrome", "chromium-headless-shell")
 PROMETHEUS_EXPORTER: Final = "github.com/nats-io/prometheus-nats-exporter@v0.20.2"
+SURVEYOR: Final = "github.com/nats-io/nats-surveyor@v0.9.11"
 _BUILD_SECONDS: Final = 900
 _TRIES: Final = 3
 _NO_NETWORK: Final = re.compile(
@@ -153,6 +154,12 @@ def nats_command() -> str:
 def prometheus_exporter() -> str:
     """Return the path of the exporter for Prometheus; skip the test where it cannot be had."""
     return _installed("prometheus-nats-exporter", PROMETHEUS_EXPORTER)
+
+
+@cache
+def surveyor() -> str:
+    """Return the path of nats-surveyor. Skip the test if it cannot be built."""
+    return _installed("nats-surveyor", SURVEYOR)
 
 
 def _installed(name: str, module: str) -> str:

@@ -11,6 +11,7 @@ from refjs.broker.monitoring.raft import meta_of
 from refjs.lazy_dataclass import dataclass
 from refjs.types.json_members import Members, array
 from refjs.types.quoting import go_quote
+from refjs.types.time_text import format_time
 from refjs.types.units import SECOND, Nanos
 
 _OK: Final = 200
@@ -38,6 +39,8 @@ class HealthzOptions:
     details: bool = False
     leaf_remotes: bool = False
     """Whether the health check requires a connection to every configured hub."""
+    operators_valid: bool = False
+    """Whether the health check requires a trusted operator whose JWT has not expired."""
 
 
 @final
@@ -101,6 +104,7 @@ def read_options(given: PageOptions) -> HealthzOptions:
         consumer=given.text("consumer"),
         details=given.flag("details"),
         leaf_remotes=given.flag("leaf-remotes-connected"),
+        operators_valid=given.flag("operators-valid"),
     )
 
 
@@ -110,7 +114,8 @@ def healthz(source: PageSource, options: HealthzOptions) -> Health:
         return Health(_BAD_REQUEST, '"account" must not be empty when checking stream health')
     if not options.stream and options.consumer:
         return Health(_BAD_REQUEST, '"stream" must not be empty when checking consumer health')
-    missing = _missing_hubs(source) if options.leaf_remotes else []
+    missing = _expired_operator(source) if options.operators_valid and source.engine.profile.strict_jwts else []
+    missing += _missing_hubs(source) if options.leaf_remotes else []
     if missing:
         return replace(missing[0], others=tuple(missing[1:]))
     if source.jetstream is not None and source.jetstream.fault:
@@ -128,6 +133,21 @@ def healthz(source: PageSource, options: HealthzOptions) -> Health:
     return _assets(source, options)
 
 
+def _expired_operator(source: PageSource) -> list[Health]:
+    """Return a health error that names the first trusted operator, if the JWTs of all operators have expired."""
+    trust = source.engine.options.security.trust
+    if trust is None or not trust.operators:
+        return []
+    from refjs.account.claims.jwt import read_token  # noqa: PLC0415 - needed only in operator mode
+
+    operators = [read_token(token, source.engine.crypto.signature_matches) for token in trust.operators]
+    if not all(0 < each.expires < source.engine.now // SECOND for each in operators):
+        return []
+    first = operators[0]
+    error = f"trusted operator {go_quote(first.subject)} JWT expired at {format_time(first.expires * SECOND)}"
+    return [Health(_UNAVAILABLE, error, "CONNECTION")]
+
+
 def _missing_hubs(source: PageSource) -> list[Health]:
     """Return one health error for each configured hub that is not connected."""
     faults: list[Health] = []
@@ -142,7 +162,8 @@ def _missing_hubs(source: PageSource) -> list[Health]:
 def _assets(source: PageSource, options: HealthzOptions) -> Health:
     account, stream, consumer = options.account, options.stream, options.consumer
     streams = None if source.jetstream is None else source.jetstream.streams.get(account)
-    if streams is None:
+    # A cluster knows only the accounts that have streams.
+    if streams is None or not (streams.assignments or source.engine.cluster_view.is_standalone):
         return Health(_NOT_FOUND, f'JetStream account "{account}" not found', "ACCOUNT", account)
     if not stream:
         return Health()

@@ -122,9 +122,12 @@ def _add_counts(members: Members, streams: list[LocalStream], *, raft: bool) -> 
 
 
 def _account(source: PageSource, streams: AccountStreams, options: JszOptions) -> str:
-    used = dict.fromkeys(StorageKind, 0)
-    for host in streams.hosts.values():
-        used[host.replica.stream.store.storage] += host.replica.stream.store.bytes
+    """Return an account's details. In a cluster, its usage and API counts cover all servers (EVT-MON-016)."""
+    used, remote = dict.fromkeys(StorageKind, 0), streams.account.remote
+    for name, assignment in streams.assignments.items():
+        host = streams.hosts.get(name)
+        size = remote.stream_bytes.get(name, 0) if host is None else host.replica.stream.store.bytes
+        used[streams.configs[name].storage] += size * max(len(assignment.peers), 1)
     limits = streams.account.config.jetstream or JetStreamLimits()
     members = Members()
     members.text("name", streams.account.tag)
@@ -133,7 +136,8 @@ def _account(source: PageSource, streams: AccountStreams, options: JszOptions) -
     add_usage(members, used, reserved)
     members.number("accounts", 0)
     members.number("ha_assets", 0)
-    members.raw("api", f'{{"level":0,"total":{streams.api_total},"errors":{streams.api_errors}}}')
+    total, errors = streams.api_total + remote.api_total, streams.api_errors + remote.api_errors
+    members.raw("api", f'{{"level":0,"total":{total},"errors":{errors}}}')
     if options.streams:
         shown = [host for host in streams.hosts.values() if host.leading or not _leaders_only(options)]
         if shown:

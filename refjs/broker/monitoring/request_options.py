@@ -62,6 +62,7 @@ _HEALTHZ: Final[dict[str, Kind]] = {
     "js-enabled-only": FLAG,
     "js-server-only": FLAG,
     "js-meta-only": FLAG,
+    "operators-valid": FLAG,
     "account": TEXT,
     "stream": TEXT,
     "consumer": TEXT,

@@ -6,7 +6,6 @@ from typing import final
 
 from refjs.api_json import answers
 from refjs.api_json.cluster_requests import decode_move, decode_peer, decode_step_down
-from refjs.api_json.fields import is_empty_request
 from refjs.consumer.config import replicas_of
 from refjs.engine.engine import Engine
 from refjs.errors import table
@@ -37,12 +36,12 @@ class ClusterApi:
         """Transfer the leadership of a stream and its consumers to another server (CLU-CHG-006)."""
         priority_options = decode_step_down(request.body, self._engine.profile)
         host = self._streams.hosts.get(request.tokens[0])
-        if isinstance(priority_options, ApiError):
-            request.refuse(priority_options)
-        elif host is None:
+        if host is None:
             request.refuse(table.STREAM_NOT_FOUND)
         elif len(request.tokens) > 1 and request.tokens[1] not in host.consumers:
             request.refuse(table.CONSUMER_NOT_FOUND)
+        elif isinstance(priority_options, ApiError):
+            request.refuse(priority_options)
         else:
             _answer(request, self._cluster_view.hand_over(host.assignment.group, priority_options))
 
@@ -104,9 +103,7 @@ class ClusterApi:
     def cancel_move(self, request: ApiRequest) -> None:
         """Cancel a stream move and return the stream to its original servers (CLU-CHG-004)."""
         known = self._streams.assignments.get(request.tokens[0])
-        if not is_empty_request(request.body):
-            request.refuse(table.NOT_EMPTY_REQUEST)
-        elif known is None:
+        if known is None:
             request.refuse(table.STREAM_NOT_FOUND)
         elif isinstance(entry := moved_back(known, self._engine.now), ApiError):
             request.refuse(entry)

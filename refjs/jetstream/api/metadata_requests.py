@@ -26,7 +26,7 @@ from refjs.jetstream.api import leader_info
 from refjs.jetstream.api.account_streams import AccountStreams
 from refjs.jetstream.api.metadata_log import MetadataLog
 from refjs.jetstream.api.stream_moves import Post, StreamMoves
-from refjs.jetstream.streams.leader_advisories import publish_rescue
+from refjs.jetstream.streams.leader_advisories import publish_rescue, publish_server_removed
 from refjs.types.log_line import Level
 from refjs.types.message import Message
 
@@ -44,7 +44,11 @@ class MetadataRequests:
     Every server receives a cluster administration request, and the metadata leader replies (EVT-REQ-007).
     """
 
-    def __init__(self, engine: Engine, meta: MetadataLog, streams: Mapping[str, AccountStreams]) -> None:
+    def __init__(
+        self, engine: Engine, meta: MetadataLog, streams: Mapping[str, AccountStreams], id_of: Callable[[str], str]
+    ) -> None:
+        """Subscribe to the requests. ``id_of`` returns the ID of a running server, or an empty string."""
+        self._id_of = id_of
         self._engine = engine
         self._meta = meta
         self._cluster_view = engine.cluster_view
@@ -137,8 +141,14 @@ class MetadataRequests:
             answer(server)
         elif not member:
             answer(table.CLUSTER_SERVER_NOT_MEMBER)
-        elif refusal := self._cluster_view.dismiss(member, partial(answer, None)):
+        elif refusal := self._cluster_view.dismiss(member, partial(self._removed, member, answer)):
             answer(refusal)
+
+    def _removed(self, server: str, answer: _Answer) -> None:
+        answer(None)
+        server_id = self._id_of(server)
+        if server_id:
+            publish_server_removed(self._engine, server, server_id)
 
     def _evacuate(self, body: bytes, answer: _Answer) -> None:
         server = decode_evacuated(body, self._engine.profile)

@@ -14,20 +14,23 @@ from refjs.types.units import Nanos
 
 def replicated_info(consumer: Consumer, stream: StreamConfig, group: GroupInfo | None, now: Nanos) -> ConsumerInfo:
     """Return a consumer's info as a follower reports it, given the cluster info of the consumer's stream."""
+    config = consumer.config
+    if group is not None and config.num_replicas > stream.num_replicas:  # The stream was scaled down (CLU-CHG-002).
+        config = replace(config, num_replicas=stream.num_replicas)
     return ConsumerInfo(
         stream_name=stream.name,
         name=consumer.name,
         created=consumer.created,
-        config=consumer.config,
+        config=config,
         delivered=consumer.delivered,
         ack_floor=consumer.ack_floor,
         num_ack_pending=len(consumer.pending),
-        num_redelivered=len(consumer.deliveries) if consumer.config.max_deliver != 1 else 0,
+        num_redelivered=len(consumer.deliveries) if config.max_deliver != 1 else 0,
         num_waiting=0,
         num_pending=0,
         ts=now,
-        cluster=None if group is None else consumer_group(consumer, stream, group),
-        pause_remaining=max((consumer.config.pause_until or 0) - now, 0),
+        cluster=None if group is None or config.direct else consumer_group(consumer, stream, group),
+        pause_remaining=max((config.pause_until or 0) - now, 0),
     )
 
 

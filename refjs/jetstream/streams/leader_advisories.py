@@ -37,6 +37,19 @@ def publish_metadata_leader(engine: Engine, leader: str, replicas: list[PeerInfo
     engine.router.post(system, subject, b"", 0, members.done().encode())
 
 
+def publish_server_removed(engine: Engine, server: str, server_id: str) -> None:
+    """Publish the advisory that a running server was removed from the cluster (EVT-ADV-016)."""
+    subject, system = f"{_PREFIX}SERVER.REMOVED".encode(), engine.accounts.system
+    if not system.has_interest(subject):
+        return
+    members = begin_event(_TYPE + "server_removed", engine.rng, engine.now)
+    members.text("server", server)
+    members.text("server_id", server_id)
+    members.some_text("cluster", engine.options.cluster_name)
+    members.some_text("domain", engine.options.domain)
+    engine.router.post(system, subject, b"", 0, members.done().encode())
+
+
 def publish_rescue(engine: Engine, before: int, quorum: int) -> None:
     """Publish the advisory that this server has lowered the metadata quorum (EVT-ADV-016)."""
     subject, system, options = f"{_PREFIX}SERVER.META_RESCUE".encode(), engine.accounts.system, engine.options

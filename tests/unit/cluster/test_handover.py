@@ -20,8 +20,9 @@ from refjs.cluster import paused_input
 from refjs.cluster.events import PeerFound, Retiring
 from refjs.cluster.handover import DRAIN_TIMEOUT, PAUSE_TIMEOUT, REPLY_TIMEOUT
 from refjs.cluster.messages import GroupMessage, HandoverNotice, HandoverStage, PeerMessage
+from refjs.engine.events import ConnectionOpened
 from refjs.types.capability import REQUIRED_CAPABILITIES
-from refjs.types.units import MILLISECOND, SECOND, ServerId
+from refjs.types.units import MILLISECOND, SECOND, ConnId, ServerId
 from refjs.wire import headers
 from tests.support.cluster_net import LATENCY, Client, ClusterNet, cluster
 
@@ -193,6 +194,21 @@ def test_an_acknowledgement_and_a_last_publish_survive(net: ClusterNet) -> None:
     assert watcher.api("CONSUMER.INFO.S.c")["ack_floor"]["stream_seq"] == 1
     assert watcher.api("STREAM.INFO.S")["state"]["messages"] == 6
     assert client.conn not in net.nodes[client.server].broker.engine.router.connections
+
+
+@pytest.mark.req("CLU-PUB-009")
+def test_a_request_that_arrives_with_the_login_is_delayed(net: ClusterNet) -> None:
+    """A connection's account is determined before its messages are compared with the paused streams."""
+    server = net.leader(STREAM)
+    watcher = net.connect(server, "A")
+    watcher.sub("answer")
+    _pause(net, HandoverStage.PAUSED)
+    client = Client(net, server, ConnId(10**6))
+    net.step(server, ConnectionOpened(client.conn, "10.0.0.1", 40_000))
+    client.send(b'CONNECT {"user":"A","pass":"A"}\r\nPUB $JS.API.STREAM.INFO.S answer 0\r\n\r\n')
+    assert watcher.take() == []
+    net.run(REPLY_TIMEOUT + 20 * MILLISECOND)
+    assert [json.loads(each)["cluster"]["leader"] for each in watcher.take()] == [net.leader(STREAM)]
 
 
 @pytest.mark.req("CLU-PUB-009")

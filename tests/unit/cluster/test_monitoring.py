@@ -1,4 +1,4 @@
-"""The monitoring pages of a clustered server show what operators' tools need to judge each replica."""
+"""A cluster gives operators' tools the monitoring data and the API responses that they get from nats-server."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ import pytest
 from refjs.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
 from refjs.cluster.logs import META
 from refjs.cluster.messages import GroupMessage
+from refjs.engine.server_quota import JetStreamBounds
 from refjs.types.units import MINUTE, SECOND
 from tests.support.cluster_net import ClusterNet, cluster
 
@@ -153,6 +154,22 @@ def test_a_narrowed_health_check_still_checks_the_raft_groups(net: ClusterNet) -
     assert _page(net, server, "healthz", js_server_only="1") == {"status": "ok"}
 
 
+@pytest.mark.req("EVT-MON-016", "EVT-MON-007")
+def test_an_account_is_reported_for_the_whole_cluster(net: ClusterNet) -> None:
+    """Every server reports the bytes of all replicas, and an account without streams is unknown to ``/healthz``."""
+    client = net.connect("n1", "a")
+    client.api("STREAM.CREATE.ONE", {"name": "ONE", "subjects": ["one"], "storage": "memory", "num_replicas": 3})
+    client.store("one")
+    sizes = [client.api(f"STREAM.INFO.{name}")["state"]["bytes"] for name in ("S", "ONE")]
+    net.run(12 * SECOND)
+    for server in net.names:
+        account = _page(net, server, "jsz", accounts="1")["account_details"][0]
+        assert (account["storage"], account["memory"], account["api"]["total"]) == (3 * sizes[0], 3 * sizes[1], 7)
+    for name in ("S", "ONE"):
+        client.api(f"STREAM.DELETE.{name}")
+    assert _page(net, net.leader(), "healthz", account="A")["error"] == 'JetStream account "A" not found'
+
+
 @pytest.mark.req("CLU-CHG-010", "ERR-10040", "ERR-10075")
 @pytest.mark.parametrize("action", ["REMOVE", "EVACUATE"])
 def test_a_consumer_leaves_a_server(net: ClusterNet, action: str) -> None:
@@ -180,3 +197,64 @@ def test_a_consumer_leaves_a_server(net: ClusterNet, action: str) -> None:
     net.run(20 * SECOND)
     client = net.connect(net.leader(STREAM), "a")
     assert ask("two", {"peer": client.server}) == 10075
+
+
+@pytest.mark.req("CLU-CHG-001", "CLU-CHG-002")
+def test_scaling_is_visible_in_streams_and_consumers(net: ClusterNet) -> None:
+    """A consumer never reports more replicas than its stream, and a scale-up lists the new servers at once."""
+    client = net.connect("n1", "a")
+    client.api("STREAM.UPDATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 1})
+    net.run(5 * SECOND)
+    assert client.api("CONSUMER.INFO.S.three")["config"]["num_replicas"] == 1
+    group = client.api("STREAM.UPDATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3})["cluster"]
+    assert _servers(group) == set(net.names)
+    assert [each["current"] for each in group["replicas"]] == [False, False]
+
+
+@pytest.mark.req("CLU-CHG-008", "ERR-10047")
+def test_an_update_cannot_reserve_more_than_a_server_has(net: ClusterNet) -> None:
+    """Raising ``max_bytes`` fails if one of the stream's servers has too little unreserved storage."""
+    jetstream = net.nodes[net.followers()[0]].broker.jetstream
+    assert jetstream is not None
+    jetstream.bound(JetStreamBounds(max_storage=10_000))
+    client, codes = net.connect("n1", "a"), []
+    for max_bytes in (10_001, 6_000, 10_000, 10_001, 5_000):
+        net.run(3 * SECOND)
+        config = {"name": "S", "subjects": ["s"], "num_replicas": 3, "max_bytes": max_bytes}
+        codes.append(client.api("STREAM.UPDATE.S", config).get("error", {}).get("err_code"))
+    assert codes == [10047, None, None, 10047, None]
+
+
+@pytest.mark.req("EVT-ADV-016", "CLU-MET-007")
+@pytest.mark.parametrize("is_running", [True, False])
+def test_the_removal_of_a_running_server_is_announced(net: ClusterNet, *, is_running: bool) -> None:
+    """Removing a server publishes one advisory, unless the server is offline."""
+    gone, operator = net.followers()[0], net.connect(net.leader(), "s")
+    operator.sub("$JS.EVENT.ADVISORY.SERVER.REMOVED")
+    if not is_running:
+        net.kill(gone)
+        net.run(20 * SECOND)
+    assert operator.api("SERVER.REMOVE", {"peer": gone})["success"]
+    net.run(SECOND)
+    assert [json.loads(each)["server"] for each in operator.take()] == ([gone] if is_running else [])
+
+
+@pytest.mark.req("CLU-CHG-004", "CLU-CHG-005", "CLU-CHG-006", "CLU-MET-007")
+@pytest.mark.parametrize(
+    ("user", "endpoint", "body", "code"),
+    [
+        ("a", "STREAM.PEER.REMOVE.S", b"x", 10025),
+        ("a", "STREAM.LEADER.STEPDOWN.unknown", b'{"z":1}', 10059),
+        ("a", "CONSUMER.LEADER.STEPDOWN.S.unknown", b'{"z":1}', 10014),
+        ("a", "STREAM.CANCEL_MOVE.S", b'{"z":1}', 10129),
+        ("s", "SERVER.REMOVE", b"x", 10025),
+        ("s", "ACCOUNT.STREAM.MOVE.A.S", b"x", 10025),
+    ],
+)
+def test_a_malformed_request_gets_the_error_of_nats_server(
+    net: ClusterNet, user: str, endpoint: str, body: bytes, code: int
+) -> None:
+    """A body that is not JSON is not taken for an empty body, and a step-down first looks for its asset."""
+    answer = net.connect("n1", user).request(f"$JS.API.{endpoint}", body)
+    assert answer is not None
+    assert json.loads(answer.payload)["error"]["err_code"] == code
