@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Protocol, Self, final
 
 from refjs.control.fields import ControlError, Json
-from refjs.control.operations import OPERATIONS, TOKEN_VARIABLE, Operation
+from refjs.control.operations import OPERATIONS, ROOT, TOKEN_VARIABLE, Operation
 from refjs.control.remote import Remote
 
 
@@ -80,7 +80,7 @@ class Control(_Client):
 
     Each operation is a method that takes the request's fields and returns the reply as a dictionary. A duration is a
     string such as ``"30s"`` or a ``timedelta``. A failed request raises ``ControlError``. As a context manager, a
-    client deletes its test server on exit.
+    client from ``create`` deletes its test server on exit.
     """
 
     if TYPE_CHECKING:
@@ -91,7 +91,8 @@ class Control(_Client):
         return self
 
     def __exit__(self, *_exc: object) -> None:
-        self.call("delete")
+        if self.id != ROOT:
+            self.call("delete")
 
     @property
     def aio(self) -> AsyncControl:
@@ -131,7 +132,8 @@ class AsyncControl(_Client):
         return self
 
     async def __aexit__(self, *_exc: object) -> None:
-        await self.call("delete")
+        if self.id != ROOT:
+            await self.call("delete")
 
     async def call(self, operation: str, /, **fields: object) -> Json:
         """Perform an operation and return its reply."""

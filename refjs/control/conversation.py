@@ -67,9 +67,6 @@ class Host(Protocol):
     broker: Broker
     pauses: int
 
-    def take(self, event: NodeEvent) -> None:
-        """Handle an event from a socket, now or after the server's pause."""
-
     def turn(self, event: NodeEvent) -> None:
         """Pass an event to the core."""
 
@@ -178,7 +175,7 @@ class Conversation:
         """Pass the client's operations to the core, except for control requests and messages that a rule takes."""
         reactions, rules = self._sandbox.reactions, self._sandbox.rules
         passed: list[Operation] = []
-        for index, operation in enumerate(operations):
+        for operation in operations:
             if self.is_closed:
                 return
             if isinstance(operation, Pong):
@@ -193,9 +190,6 @@ class Conversation:
                 passed = []
             if is_control and self._take_request(operation):
                 continue
-            if rules and self.member.pauses:  # A slow disk has blocked the server.
-                self.member.take(Received(self.conn, operations[index:]))
-                return
             seen = traffic.from_client(operation.subject)
             reactions.received(seen, operation)
             if rules and seen.kind == "publish":

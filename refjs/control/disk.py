@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left, insort
 from collections.abc import Mapping
 from typing import final
 
@@ -33,10 +34,9 @@ class VolatileDisk:
     """
 
     def __init__(self, files: Mapping[str, bytes] | None = None) -> None:
-        self._directories: dict[str, dict[str, _File]] = {}
-        """The files, grouped by directory so that listing one stream does not scan all streams."""
-        for name, data in (files or {}).items():
-            self._put(name, _File(data))
+        self._files = {name: _File(data) for name, data in (files or {}).items()}
+        self._names = sorted(self._files)
+        """The sorted file names, so that listing one stream does not scan the files of all streams."""
         self._unsynced: dict[str, int] = {}
         """The durable size of each file with unsynced appends, or -1 if the file itself is not durable."""
         self.is_full = False
@@ -44,11 +44,10 @@ class VolatileDisk:
         self.blocking_syncs = 0
         """The number of fsyncs for which the server has waited without doing other work."""
 
-    def _get(self, name: str) -> _File | None:
-        return self._directories.get(name.rpartition("/")[0], {}).get(name)
-
     def _put(self, name: str, file: _File) -> None:
-        self._directories.setdefault(name.rpartition("/")[0], {})[name] = file
+        if name not in self._files:
+            insort(self._names, name)
+        self._files[name] = file
 
     def _allocate(self, name: str) -> None:
         if self.is_full:
@@ -58,7 +57,7 @@ class VolatileDisk:
     def append(self, name: str, data: bytes) -> None:
         """Append ``data`` to the file ``name``, and create the file if it does not exist."""
         self._allocate(name)
-        file = self._get(name)
+        file = self._files.get(name)
         self._unsynced.setdefault(name, -1 if file is None else len(file.data))
         if file is None:
             self._put(name, _File(data))
@@ -67,18 +66,18 @@ class VolatileDisk:
 
     def read(self, name: str) -> bytes:
         """Return the contents of the file ``name``, or empty bytes if the file does not exist."""
-        file = self._get(name)
+        file = self._files.get(name)
         return b"" if file is None else bytes(file.data)
 
     def read_part(self, name: str, at: int, size: int) -> bytes:
         """Return up to ``size`` bytes of the file ``name``, starting at offset ``at``."""
-        file = self._get(name)
+        file = self._files.get(name)
         return b"" if file is None else bytes(file.data[at : at + size])
 
     def overwrite(self, name: str, at: int, data: bytes) -> None:
         """Overwrite the bytes at offset ``at`` in the file ``name`` with ``data``."""
         self.sync()
-        file = self._get(name)
+        file = self._files.get(name)
         if file is not None:
             file.writable()[at : at + len(data)] = data
 
@@ -94,7 +93,7 @@ class VolatileDisk:
     def truncate(self, name: str, size: int) -> None:
         """Truncate the file ``name`` to ``size`` bytes."""
         self.sync()
-        file = self._get(name)
+        file = self._files.get(name)
         if file is not None:
             del file.writable()[size:]
 
@@ -107,23 +106,22 @@ class VolatileDisk:
     def link(self, name: str, other: str) -> None:
         """Create ``other`` as a hard link to the file ``name``."""
         self.sync()
-        file = self._get(name)
+        file = self._files.get(name)
         if file is not None:
             self._put(other, file)
 
     def remove(self, name: str) -> None:
         """Remove the file ``name`` if it exists."""
-        directory = name.rpartition("/")[0]
-        if self._directories.get(directory, {}).pop(name, None) is not None:
+        if self._files.pop(name, None) is not None:
+            del self._names[bisect_left(self._names, name)]
             self.sync()
-            if not self._directories[directory]:
-                del self._directories[directory]
 
     def list(self, prefix: str) -> list[str]:
         """Return the sorted names of the files that start with ``prefix``."""
-        parent = prefix.rpartition("/")[0]
-        near = [files for name, files in self._directories.items() if name.startswith(parent)]
-        return sorted(name for files in near for name in files if name.startswith(prefix))
+        first = end = bisect_left(self._names, prefix)
+        while end < len(self._names) and self._names[end].startswith(prefix):
+            end += 1
+        return self._names[first:end]
 
     def lose_unsynced(self) -> None:
         """Discard the data that was appended since the last fsync, as a power failure does."""
@@ -136,4 +134,4 @@ class VolatileDisk:
 
     def image(self) -> dict[str, bytes]:
         """Return the contents of all files."""
-        return {name: bytes(file.data) for files in self._directories.values() for name, file in files.items()}
+        return {name: bytes(file.data) for name, file in self._files.items()}

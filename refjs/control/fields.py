@@ -186,7 +186,7 @@ FLAG: Final = Kind("true or false", {"type": "boolean"}, lambda value: value if 
 CHANCE: Final = Kind("a number above 0 and at most 1", {"type": "number", "exclusiveMinimum": 0, "maximum": 1}, _chance)
 BYTES: Final = Kind("base64 text", {"type": "string", "contentEncoding": "base64"}, _bytes)
 DURATION: Final = Kind(
-    'a duration that has a unit and is not negative, such as "30s", "1h30m" or "7d"',
+    'a length of time that has a unit and is not negative, such as "30s", "1h30m" or "7d"',
     {"type": "string", "pattern": r"^\+?(0|([0-9]*\.?[0-9]*(ns|us|µs|μs|ms|s|m|h|d))+)$"},
     _duration,
 )

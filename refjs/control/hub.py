@@ -19,7 +19,7 @@ from typing import Any, Final, final
 from refjs.account.claims.claim_fields import ClaimsError
 from refjs.control.clock import TestClock, new_clock
 from refjs.control.fields import ControlError, Json, unknown
-from refjs.control.operations import OPERATIONS, SERVER, TOKEN_VARIABLE
+from refjs.control.operations import OPERATIONS, ROOT, SERVER, TOKEN_VARIABLE
 from refjs.control.sandbox import Sandbox
 from refjs.control.snapshot_file import Snapshot
 from refjs.server.listen import Sockets, StartError, reachable, split_address
@@ -30,7 +30,6 @@ from refjs.server.server import Server
 from refjs.types.log_line import Level
 from refjs.types.time_text import format_time
 
-ROOT: Final = "main"
 _SANDBOXES_MAX: Final = 256
 _SEED_BITS: Final = 53
 """JavaScript represents integers of this size exactly."""

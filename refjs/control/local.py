@@ -13,7 +13,8 @@ from typing import Any, TypeVar, final
 
 from refjs.control.client import Control
 from refjs.control.fields import Json
-from refjs.control.hub import ROOT, Hub
+from refjs.control.hub import Hub
+from refjs.control.operations import ROOT
 from refjs.server.log.logs import Log
 from refjs.server.options import MonitorConfig, ServerOptions
 from refjs.server.ports import RANDOM_PORT

@@ -101,6 +101,8 @@ class Member:
         self._options: BrokerOptions
         self._backlog: deque[NodeEvent] = deque()
         """The events that arrived while the server was suspended."""
+        self._admitted: deque[NodeEvent] = deque()
+        """The events that have passed the fault rules, but that the suspended core has not handled yet."""
         self._effects: list[NodeEffect] = []
 
     # -- the interface for ``Server`` -------------------------------------------------------------------------------
@@ -143,8 +145,6 @@ class Member:
             self.conversations[event.conn] = Conversation(self.sandbox, self, event)
             if not self.is_up:
                 self.conversations[event.conn].close(_DOWN)
-        elif isinstance(event, ConnectionClosed) and event.conn in self.conversations:
-            self.conversations.pop(event.conn).ended()
         elif isinstance(event, Stopping):
             self.pauses = 0
         self.take(event)
@@ -183,13 +183,15 @@ class Member:
             if conversation is not None:
                 conversation.receive(event.operations)
         else:
+            if isinstance(event, ConnectionClosed) and event.conn in self.conversations:
+                self.conversations.pop(event.conn).ended()
             self.turn(event)
 
     def turn(self, event: NodeEvent) -> None:
         """Pass an event to the core, and perform the resulting effects."""
         if not self.is_running:
             if self.is_up:
-                self._backlog.append(event)
+                self._admitted.append(event)
             return
         now, writes, syncs = self.sandbox.now, self.disk.writes, self.disk.blocking_syncs
         effects: Sequence[NodeEffect]
@@ -214,8 +216,11 @@ class Member:
     def resume(self) -> None:
         """End one of the faults that suspend the server, and handle the events that have arrived meanwhile."""
         self.pauses = max(0, self.pauses - 1)
-        while self._backlog and self.is_running:
-            self.take(self._backlog.popleft())
+        while self.is_running and (self._admitted or self._backlog):
+            if self._admitted:
+                self.turn(self._admitted.popleft())
+            else:
+                self.take(self._backlog.popleft())
 
     def _perform(self, effects: Sequence[NodeEffect]) -> None:
         for effect in effects:
@@ -291,7 +296,10 @@ class Member:
             return
         self.is_up = False
         self._options = self.broker.options  # Keep the changes that reloads have made.
-        self._backlog.clear()
+        self._admitted.clear()
+        while self._backlog:  # Only the closing of a connection still has an effect.
+            if isinstance(event := self._backlog.popleft(), ConnectionClosed):
+                self.take(event)
         for conversation in self.conversations.values():
             conversation.close(_DOWN)
         for conn in self.server.event_loop.connected():

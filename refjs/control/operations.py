@@ -36,6 +36,8 @@ SUBJECT_PREFIX: Final = "$REFJS."
 PAGE_PATH: Final = "/refjs/"
 API_PATH: Final = "/refjs/api/"
 TOKEN_VARIABLE: Final = "REFJS_TESTING_TOKEN"  # noqa: S105 - the name of an environment variable
+ROOT: Final = "main"
+"""The ID of the test server that starts with the process."""
 SERVER: Final = Field("server", TEXT, "the ID of the test server (default: the server that receives the request)")
 """The field that every request may have."""
 
@@ -194,7 +196,7 @@ ACTIONS: Final = (
     "crash_before_write",
     "crash_after_write",
 )
-TRAFFIC: Final = ("publish", "ack", "pull", "api", "delivery")
+TRAFFIC: Final = ("publish", "ack", "pull", "api", "delivery", "reply")
 _FAULT_ID: Final = {"id": value("integer", "the fault's ID, for heal")}
 _LASTING: Final = Field("duration", DURATION, "how long the fault lasts on the test clock (default: until heal)")
 _WHOSE: Final = Field("stream", TEXT, "the stream whose leader or follower is meant (default: the metadata group)")

@@ -127,10 +127,12 @@ def api_error(number: int) -> ApiError:
 def check(rule: Rule, *, has_duration: bool) -> None:
     """Raise ``ControlError`` if a rule contradicts itself or could never apply."""
     action, on = rule.action, rule.conditions["on"]
-    if on == "delivery" and action not in _FOR_DELIVERIES:
-        raise ControlError(f"{action} applies to messages from clients; a delivery takes {', '.join(_FOR_DELIVERIES)}")
+    if on in ("delivery", "reply") and action not in _FOR_DELIVERIES:
+        raise ControlError(f"{action} applies to messages from clients; a {on} takes {', '.join(_FOR_DELIVERIES)}")
     if on == "publish" and "consumer" in rule.conditions:
         raise ControlError('a publish has no consumer; set "on" to ack, pull, api or delivery')
+    if on == "reply" and ("stream" in rule.conditions or "consumer" in rule.conditions):
+        raise ControlError("a reply has no stream or consumer; select it by client, or use lose_reply on the request")
     if action is Action.DELAY and not rule.duration:
         raise ControlError('delay needs a duration, such as "2s"')
     if has_duration and action not in _WITH_DURATION:

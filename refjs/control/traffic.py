@@ -36,7 +36,9 @@ def from_client(subject: Subject) -> Traffic:
 
 def to_client(subject: Subject, reply: Subject) -> Traffic:
     """Classify a message that the server sends to a client."""
-    return _with_position("delivery", subject, reply) if reply.startswith(_ACK) else Traffic("delivery", subject)
+    if reply.startswith(_ACK):
+        return _with_position("delivery", subject, reply)
+    return Traffic("reply" if subject.startswith(b"_INBOX.") else "delivery", subject)
 
 
 def _with_position(kind: str, subject: Subject, ack: Subject) -> Traffic:
