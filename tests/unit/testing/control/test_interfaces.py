@@ -255,5 +255,5 @@ def test_the_tutorial_and_the_report_of_a_failed_test(tmp_path: Path) -> None:
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
     assert "1 failed, 4 passed" in done.stdout, done.stdout
     explained = done.stdout.partition("refjs explains")[2]
-    assert "`max_ack_pending` (1) is reached" in explained
+    assert "`max_ack_pending` (1) of consumer `billing` is reached" in explained
     assert "never matched; nearest miss: the publish message on orders.new" in explained
