@@ -19,7 +19,7 @@ from nats.errors import Error
 from nats.js.errors import Error as JetStreamError
 
 from refjs.jetstream.streams.incremental import FEW
-from refjs.testing.peer import ServerProcess
+from refjs.testing.peer import RefjsServer, ServerProcess
 from refjs.types.profile import DEFAULT
 from tests.support.cluster_load import STREAM, TIMEOUT, Publisher, connect, create_stream, read_all, until
 from tests.support.released_refjs import MixedCluster, check_out
@@ -29,7 +29,7 @@ MANY: Final = FEW + 50
 KEPT: Final = 10
 RETAINED: Final = 256
 """The number of compacted entries that a leader keeps. A follower that is further behind needs a snapshot."""
-_TROUBLE: Final = re.compile(r".*(Protocol violation|Traceback|CorruptData|\[FTL\]|is healed|requesting a snapshot).*")
+_TROUBLE: Final = re.compile(r"Protocol violation|Traceback|CorruptData|\[FTL\]|is healed|requesting a snapshot")
 
 Json = Any
 
@@ -162,11 +162,11 @@ async def _load(cluster: MixedCluster) -> AsyncIterator[Publisher]:
             await client.close()
 
 
-async def _replace_each(cluster: MixedCluster, steps: Sequence[tuple[str, Path | None]]) -> None:
+async def _replace_each(cluster: MixedCluster, steps: Sequence[tuple[str, Path | None]], *storages: str) -> None:
     """Restart servers on other versions under load. After each step, both versions lead and remove many messages."""
     async with _load(cluster) as publisher:
         admin = await connect([server.url for server in cluster.servers.values()])
-        streams = [Bulk(admin, "file"), Bulk(admin, "memory")]
+        streams = [Bulk(admin, storage) for storage in storages]
         for stream in streams:
             await stream.create()
             await stream.churn("n1")
@@ -187,7 +187,7 @@ async def _replace_each(cluster: MixedCluster, steps: Sequence[tuple[str, Path |
             await _lead(admin, STREAM, name)
             await publisher.more()
         await admin.close()
-    assert [found[0] for found in _TROUBLE.finditer(cluster.log)] == []
+    assert not _TROUBLE.search(cluster.log), cluster.log
 
 
 def _releases(cluster: MixedCluster) -> list[str]:
@@ -200,7 +200,7 @@ def test_a_cluster_of_0_2_0_is_upgraded_under_load(tmp_path: Path) -> None:
     """No message or ack is lost, and each version applies the purges, limits and snapshots of the other."""
     with MixedCluster(tmp_path, check_out("0.2.0", tmp_path / "old")) as cluster:
         assert _releases(cluster) == ["2.15.3"] * 3
-        asyncio.run(_replace_each(cluster, [(name, None) for name in cluster.names]))
+        asyncio.run(_replace_each(cluster, [(name, None) for name in cluster.names], "file"))
         assert _releases(cluster) == [DEFAULT.release] * 3
 
 
@@ -209,11 +209,52 @@ def test_an_upgrade_is_rolled_back_under_load(tmp_path: Path) -> None:
     """Version 0.2.0 opens the store of an upgraded server, and catches up from the snapshot of an upgraded leader."""
     old = check_out("0.2.0", tmp_path / "old")
     with MixedCluster(tmp_path, old) as cluster:
-        asyncio.run(_replace_each(cluster, [(name, package) for package in (None, old) for name in cluster.names]))
+        steps = [(name, package) for package in (None, old) for name in cluster.names]
+        asyncio.run(_replace_each(cluster, steps, "file", "memory"))
         assert _releases(cluster) == ["2.15.3"] * 3
 
 
+async def _arrives(source: Client, target: Client, subject: str, headers: dict[str, str] | None = None) -> None:
+    """Publish on ``source`` until a message reaches a new subscriber on ``target``."""
+    subscription, deadline = await target.subscribe(subject), time.monotonic() + TIMEOUT
+    while not subscription.pending_msgs:
+        assert time.monotonic() < deadline, f"nothing arrives on {subject}"
+        await source.publish(subject, headers=headers)
+        await asyncio.sleep(0.05)
+
+
 @pytest.mark.long
+def test_no_newer_frame_is_sent_to_a_server_of_0_2_0(tmp_path: Path) -> None:
+    """Leaf nodes, traces, API requests, account usage and step-downs on an upgraded server break no route."""
+
+    async def scenario(cluster: MixedCluster, leaf: ServerProcess) -> None:
+        new, old, far = [await connect([each.url]) for each in (cluster.servers["n1"], cluster.servers["n2"], leaf)]
+        await _arrives(far, old, "up")
+        await _arrives(old, far, "down")
+        await _arrives(new, old, "traced", {"Nats-Trace-Dest": "events"})
+        await create_stream(new)
+        for name in ("n1", "n2", "n1"):
+            await _lead(new, STREAM, name)
+            for client in (new, old):
+                await _api(client, f"CONSUMER.CREATE.{STREAM}", {"stream_name": STREAM, "config": {}})
+                assert (await _api(client, "STREAM.LIST"))["total"] == (await _api(client, "INFO"))["streams"] == 1
+        await _arrives(new, old, "last")
+        for client in (new, old, far):
+            await client.close()
+
+    account = "accounts {A {users: [{user: a}], jetstream {max_file: 1G}}}\nno_auth_user: a"
+    config = account + '\nleafnodes {listen: "127.0.0.1:-1"}'
+    with MixedCluster(tmp_path, check_out("0.2.0", tmp_path / "old"), config) as cluster:
+        cluster.stop("n1")
+        cluster.start("n1", None)
+        [port] = re.findall(r"leafnode connections on \S+:(\d+)", cluster.servers["n1"].log)
+        remote = f'leafnodes {{remotes: [{{url: "nats://a@127.0.0.1:{port}"}}]}}'
+        with RefjsServer(config=remote, jetstream=False) as leaf:
+            asyncio.run(scenario(cluster, leaf))
+        assert not _TROUBLE.search(cluster.log), cluster.log
+
+
+@pytest.mark.slow
 def test_a_server_of_0_1_0_is_refused_and_nobody_exits(tmp_path: Path) -> None:
     """Both sides log why there is no route, the old servers keep serving, and their stores open after an upgrade."""
     refusal = "runs a version of refjs that is too old to form a cluster"
@@ -239,4 +280,4 @@ def test_a_server_of_0_1_0_is_refused_and_nobody_exits(tmp_path: Path) -> None:
 
     with MixedCluster(tmp_path, check_out("0.1.0", tmp_path / "old")) as cluster:
         asyncio.run(scenario(cluster))
-        assert [found[0] for found in _TROUBLE.finditer(cluster.log)] == []
+        assert not _TROUBLE.search(cluster.log), cluster.log

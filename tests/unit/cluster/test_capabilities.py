@@ -3,10 +3,14 @@
 from __future__ import annotations
 
 import json
+from typing import get_args
 
 from refjs.cluster.events import PeerFound, PeerLost
 from refjs.cluster.hello import Hello, parse_hello, why_not
+from refjs.consumer.entries import ConsumerEntry
 from refjs.engine.cluster_view import ClusterView
+from refjs.replica.entries import GroupEntry
+from refjs.replica.metadata_entries import MetaEntry
 from refjs.types.capability import ALL_CAPABILITIES, Capability
 from refjs.types.units import ServerId
 from tests.support.cluster_net import ClusterNet, cluster
@@ -74,3 +78,8 @@ def test_only_the_members_of_a_group_count() -> None:
     group.wanted = (*group.raft.peers, ServerId(outsider))
     assert not view.all_understand(FORMAT, group.name)
     assert not view.all_understand(FORMAT, "a group on other servers")
+
+
+def test_the_kinds_of_log_entry_are_those_of_store_format_4() -> None:
+    """A new kind of entry needs a capability and a new store format, or it stops older servers (docs/upgrading.md)."""
+    assert [len(get_args(kinds)) for kinds in (MetaEntry, GroupEntry, ConsumerEntry)] == [4, 21, 12]
