@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Mapping
 from functools import cache
 from typing import Any, Final, TypeAlias
 
@@ -21,7 +22,7 @@ from refjs.account.config import (
     UserConfig,
 )
 from refjs.subject.grammar import is_subset
-from refjs.testing.identities import UNLIMITED, Key, account_token, token
+from refjs.testing.identities import UNLIMITED, Key, account_token, operator_token, token
 
 Claims: TypeAlias = dict[str, Any]
 
@@ -41,6 +42,7 @@ def public(account: str) -> str:
 
 
 OPERATOR: Final = key(Role.OPERATOR, "operator")
+OPERATOR_TOKEN: Final = operator_token(OPERATOR)
 
 
 def accounts_of(security: SecurityConfig) -> list[AccountConfig]:
@@ -77,13 +79,15 @@ def user_claims(user: UserConfig) -> Claims:
     return {**claims, "subs": -1, "data": -1, "payload": -1, "allowed_connection_types": sorted(user.connection_types)}
 
 
+@cache
 def bearer_token(account: str, user: UserConfig) -> str:
-    """Return a user JWT that needs no signature."""
+    """Return a user JWT that needs no signature. It is cached, so that both sides get the same text."""
     claims = {**user_claims(user), "bearer_token": True}
     return token("user", key(Role.USER, user.name).public, key(Role.ACCOUNT, account), claims)
 
 
-def account_tokens(accounts: list[AccountConfig], *, jetstream: bool) -> dict[str, str]:
+@cache
+def account_tokens(accounts: tuple[AccountConfig, ...], *, jetstream: bool) -> Mapping[str, str]:
     """Return the JWT of each account, by public key."""
     by_name = {account.name: account for account in accounts}
     return {

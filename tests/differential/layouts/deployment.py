@@ -137,9 +137,9 @@ class Network(Deployment):
             kind = RealServer if is_real else ForkedServer
             self.servers[position.name] = kind("-c", "server.conf", port=position.client_port, jetstream=False)
         self._configure(config)
-        in_turn = sorted(self._positions, key=lambda each: (each.name[1:], not each.is_leaf))
+        self._in_turn = sorted(self._positions, key=lambda each: (each.name[1:], not each.is_leaf))
         self._relay = Relay(
-            [Destination(each.client_port, partial(self._rewrite, each)) for each in in_turn], self.await_idle
+            [Destination(each.client_port, partial(self._rewrite, each)) for each in self._in_turn], self.await_idle
         )
         self._restarted = Restart.NONE
 
@@ -166,6 +166,17 @@ class Network(Deployment):
         self._relay.close()
         super().close()
 
+    def await_ready(self) -> None:
+        """Wait until all routes and leaf node connections are up, and each JetStream cluster has a leader."""
+        deadline = time.monotonic() + _READY_SECONDS
+        while missing := next(filter(None, map(self._missing, self._positions)), ""):
+            assert time.monotonic() < deadline, f"{self._layout.name}: {missing}\n{self.problems}"
+            time.sleep(0.05)
+
+    def connect_next_to(self, name: str) -> None:
+        """Connect the next client to the server ``name``. Later clients continue in turn from there."""
+        self._relay.accepted = [each.name for each in self._in_turn].index(name)
+
     def page(self, name: str, path: str) -> Any:  # noqa: ANN401 - any JSON
         """Return a monitoring page of the server ``name`` as JSON, whatever its HTTP status."""
         port = next(each.monitor_port for each in self._positions if each.name == name)
@@ -190,10 +201,7 @@ class Network(Deployment):
     def _start(self, positions: list[Position]) -> None:
         for position in positions:  # One by one, so that each finds the earlier ones at its first attempt.
             self.servers[position.name].start()
-        deadline = time.monotonic() + _READY_SECONDS
-        while missing := next(filter(None, map(self._missing, self._positions)), ""):
-            assert time.monotonic() < deadline, f"{self._layout.name}: {missing}\n{self.problems}"
-            time.sleep(0.05)
+        self.await_ready()
         if self._layout.auth is Auth.CALLOUT and self._positions[-1] in positions:
             CalloutService(self._positions[-1].client_port, self._plan.security)
         self.await_idle()

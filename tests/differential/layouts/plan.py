@@ -14,7 +14,6 @@ from refjs.account.config import GLOBAL, AccountConfig, UserConfig
 from refjs.server.conf.parser import parse_file
 from refjs.server.conf.values import Value
 from refjs.server.settings.top import read_config
-from refjs.testing.identities import operator_token
 from tests.differential.layouts import claims
 from tests.differential.layouts.catalogue import Auth, Layout
 from tests.differential.layouts.relay import HOST
@@ -133,9 +132,9 @@ class Plan:
         accounts = claims.accounts_of(self.security)
         if all(account.name != system for account in accounts):
             accounts.append(AccountConfig(system))
-        tokens = claims.account_tokens(accounts, jetstream=self.jetstream)
+        tokens = dict(claims.account_tokens(tuple(accounts), jetstream=self.jetstream))
         settings = {name: value for name, value in self._settings.items() if name not in _SECURITY}
-        settings |= {"operator": operator_token(claims.OPERATOR), "system_account": claims.public(system)}
+        settings |= {"operator": claims.OPERATOR_TOKEN, "system_account": claims.public(system)}
         settings |= {"resolver": "MEMORY", "resolver_preload": tokens}
         if self._layout.auth is Auth.FULL:
             settings["resolver"] = {"type": "full", "dir": "jwt"}

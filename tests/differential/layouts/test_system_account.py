@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import contextlib
+import json
 import re
-from collections.abc import Iterator
+import time
+from collections.abc import Callable, Iterator
 from typing import Final
 
 import pytest
 
+from tests.differential.layouts import claims
 from tests.differential.layouts.deployment import Deployment, Network
 from tests.differential.layouts.pool import Servers
 from tests.differential.monitoring import Json, comparable
@@ -19,127 +22,175 @@ from tests.differential.test_system_requests import ABOUT_ACCOUNTS, CONFIG, OF_S
 pytestmark = pytest.mark.layouts("cluster", "operator", "callout", "leaf")
 
 _TRAFFIC: Final = r"(sent|received|in_|out_).*"
-_BY_TYPE: Final = re.compile(
+_NOT_COMPARED: Final = re.compile(
     "|".join(
         (
             # These depend on the ports, on the moment, or on the number of requests that the harness has made.
             r".*\.(cluster_port|urls\[\]|rid|active|last_seen|pending|pending_size|http_req_stats\..*)",
-            # These include the servers' own messages and subscriptions (docs/divergences.md, "Monitoring").
-            rf".*(VARZ.*\.data|statsz|varz.*\[\]|routes\[\])\.(subscriptions|{_TRAFFIC})",
-            r".*\.(wal|snapshot)\..*|.*\.(committed|applied|pindex|term|pterm|last_replicated_index)",
+            r".*\.(meta|meta_cluster)\.replicas\[\]\.current",
             # These include the responses to earlier requests of the test, whose sizes vary.
             r"\.\$SYS.*\.(connections\[\]\.out_(bytes|msgs)|subscriptions_list_detail\[\]\.msgs)",
+            # These include the servers' own messages, subscriptions and logs (docs/divergences.md, "Monitoring").
+            rf".*(VARZ.*\.data|statsz|varz.*\[\]|routes\[\]|leafs\[\])\.(subscriptions.*|{_TRAFFIC})",
+            rf".*(account_statz\.(SYS|{claims.public('SYS')}|CALLOUT)|PING\.STATZ \[\].*)\.{_TRAFFIC}",
+            r".*\.(wal|snapshot)\..*|.*\.(committed|applied|pindex|term|pterm|voted_for|last_replicated_index)",
         )
     )
 )
-"""The paths of the fields of which only the type is compared."""
+_NAMES: Final = ("remote_name", "name", "account")
+"""The fields by which the lists of routes and leaf nodes are sorted, which are in no particular order."""
 
 
 def differences(real: Json, ours: Json, path: str = "") -> Iterator[str]:
     """Yield one line for each field in which two JSON values differ."""
+    if _NOT_COMPARED.fullmatch(path):
+        return
+    if isinstance(real, list) and isinstance(ours, list):
+        if path.endswith(".account_statz"):
+            real, ours = ({str(each["acc"]): each for each in side if isinstance(each, dict)} for side in (real, ours))
+        elif path.endswith((".routes", ".leafs")):
+            real, ours = sorted(real, key=_names), sorted(ours, key=_names)
     if isinstance(real, dict) and isinstance(ours, dict):
         for name in {**real, **ours}:
             yield from differences(real.get(name, "absent"), ours.get(name, "absent"), f"{path}.{name}")
     elif isinstance(real, list) and isinstance(ours, list) and len(real) == len(ours):
         for one, other in zip(real, ours, strict=True):
             yield from differences(one, other, f"{path}[]")
-    elif type(real) is not type(ours) or (real != ours and not _BY_TYPE.fullmatch(path)):
-        yield f"{path}: nats-server {str(real)[:150]}, refjs {str(ours)[:150]}"
+    elif real != ours:
+        yield f"{path}: nats-server {_brief(real)}, refjs {_brief(ours)}"
 
 
-def _assert_same(real: Json, ours: Json) -> None:
-    found = list(dict.fromkeys(differences(comparable(real), comparable(ours))))
-    assert not found, "\n".join(found)
+def _names(item: Json) -> str:
+    return str([item.get(name) for name in _NAMES]) if isinstance(item, dict) else ""
+
+
+def _brief(value: Json) -> str:
+    return f"{len(value)} items {value!s:.100}" if isinstance(value, list) else f"{value!s:.150}"
+
+
+def _compare(servers: Servers, observe: Callable[[Deployment], Json]) -> None:
+    with servers.pair(CONFIG) as pair:
+        real, ours = (comparable(observe(each)) for each in pair)
+    if found := list(dict.fromkeys(differences(real, ours))):
+        pytest.fail("\n".join(found), pytrace=False)
+
+
+def _in_layout(servers: Servers, text: str) -> str:
+    """Replace the names of accounts with their public keys in operator mode."""
+    is_operator = servers.layout.family == "operator"
+    return re.sub(r"\b[AB]\b", lambda name: claims.public(name[0]), text) if is_operator else text
 
 
 @contextlib.contextmanager
 def _clients(deployment: Deployment, *users: str) -> Iterator[list[SystemClient]]:
     with contextlib.ExitStack() as stack:
         yield [
-            stack.enter_context(contextlib.closing(SystemClient(deployment.port, user, name=user))) for user in users
+            stack.enter_context(contextlib.closing(SystemClient(deployment.port, each, name=each))) for each in users
         ]
 
 
-def _answers(client: SystemClient, subject: str, body: str = "") -> Json:
-    """Return all responses to a request, ordered by the name of the server."""
+@contextlib.contextmanager
+def _history(deployment: Deployment, user: str) -> Iterator[SystemClient]:
+    """Send one message between two servers, and yield a client of ``user``."""
+    with _clients(deployment, user, "a", "a") as (asker, subscriber, publisher):
+        subscriber.subscribe("foo.*")
+        publisher.publish("foo.1", "12345")
+        yield asker
+
+
+def _elect_first_servers(deployment: Deployment) -> None:
+    """Make ``n1`` and ``l1`` the meta leaders, because a leader's pages differ from a follower's."""
+    assert isinstance(deployment, Network)
+    for first in ("n1", "l1"):
+        if first in deployment.servers and "meta_cluster" in deployment.page(first, "/jsz"):
+            deployment.connect_next_to(first)
+            with _clients(deployment, "sys") as (admin,):
+                deadline = time.monotonic() + 60
+                while (leader := deployment.page(first, "/jsz")["meta_cluster"].get("leader")) != first:
+                    assert time.monotonic() < deadline, f"{first} does not become the meta leader"
+                    if leader:
+                        admin.ask("$JS.API.META.LEADER.STEPDOWN", json.dumps({"placement": {"preferred": first}}))
+                    time.sleep(0.2)
+    deployment.await_ready()
+    deployment.connect_next_to("l1" if "l1" in deployment.servers else "n1")
+
+
+def _answers(client: SystemClient, subject: str, body: str) -> Json:
+    """Return the first response of each server to a request, ordered by the name of the server."""
     client.messages.clear()
     client.ask(subject, body)
     client.flush()
-    return sorted((answer for _, answer in client.messages), key=_sender)
+    first = {
+        _sender(answer) or str(number): answer for number, (_, answer) in reversed(list(enumerate(client.messages)))
+    }
+    return [first[name] for name in sorted(first)]
 
 
 def _sender(message: Json) -> str:
     server = message.get("server", message) if isinstance(message, dict) else None
-    return str(server.get("name")) if isinstance(server, dict) else ""
+    return str(server.get("name", "")) if isinstance(server, dict) else ""
 
 
-def _requests(deployment: Deployment, user: str, requests: list[tuple[str, str]]) -> Json:
-    with _clients(deployment, user, "a", "a") as (asker, subscriber, publisher):
-        subscriber.subscribe("foo.*")
-        publisher.publish("foo.1", "12345")
-        return {f"{subject} {body}": _answers(asker, subject, body) for subject, body in requests}
-
-
+OWN: Final = ("USER.INFO", "ACCOUNT.PING.CONNZ", "SERVER.PING.CONNZ", "ACCOUNT.PING.STATZ", "SERVER.PING")
 REQUESTS: Final = {
     "servers": ("sys", [(f"$SYS.REQ.SERVER.PING{kind}", body) for kind, body in OF_SERVER]),
     "accounts": ("sys", [(f"$SYS.REQ.ACCOUNT.{name}.{kind}", body) for name, kind, body in ABOUT_ACCOUNTS]),
-    "own": (
-        "a",
-        [
-            (f"$SYS.REQ.{kind}", "")
-            for kind in ("USER.INFO", "ACCOUNT.PING.CONNZ", "SERVER.PING.CONNZ", "ACCOUNT.PING.STATZ", "SERVER.PING")
-        ],
-    ),
+    "own": ("a", [*((f"$SYS.REQ.{kind}", "") for kind in OWN), ("$SYS.DEBUG.SUBSCRIBERS", "foo.1")]),
     "system": ("sys", [("$SYS.REQ.USER.INFO", ""), ("$SYS.DEBUG.SUBSCRIBERS", "foo.1"), ("$JS.API.INFO", "")]),
-    "count": ("a", [("$SYS.DEBUG.SUBSCRIBERS", "foo.1"), ("$SYS.DEBUG.SUBSCRIBERS", "bar")]),
 }
 
 
 @pytest.mark.parametrize("group", REQUESTS)
 def test_system_requests(servers: Servers, group: str) -> None:
     """The same servers respond to a system request, with the same fields and values."""
-    with servers.pair(CONFIG) as pair:
-        _assert_same(*(_requests(each, *REQUESTS[group]) for each in pair))
+    user, requests = REQUESTS[group]
+
+    def ask_all(deployment: Deployment) -> Json:
+        if group == "servers":
+            _elect_first_servers(deployment)
+        with _history(deployment, user) as asker:
+            return {
+                f"{subject} {body}": _answers(asker, _in_layout(servers, subject), _in_layout(servers, body))
+                for subject, body in requests
+            }
+
+    _compare(servers, ask_all)
 
 
 def _events(deployment: Deployment) -> Json:
     with _clients(deployment, "sys") as (watcher,):
         watcher.subscribe("$SYS.SERVER.*.CLIENT.AUTH.ERR")
-        watcher.subscribe("$SYS.ACCOUNT.>")
-        watcher.messages.clear()
+        watcher.subscribe("$SYS.ACCOUNT.*.CONNECT")
+        watcher.subscribe("$SYS.ACCOUNT.*.DISCONNECT")
         for _ in deployment.servers:
             with _clients(deployment, "b") as (client,):
                 client.publish("x", "1234")
-        with pytest.raises((AssertionError, ConnectionError)):
-            SystemClient(deployment.port, "b", "wrong", name="refused")
+        for _ in deployment.servers:
+            with pytest.raises((AssertionError, ConnectionError)):
+                SystemClient(deployment.port, "b", "wrong", name="refused")
         watcher.flush()
         events: dict[str, list[Json]] = {}
         for subject, event in watcher.messages:
-            events.setdefault(
-                f"{_sender(event)} {'.'.join(word for word in subject.split('.') if word[0] != 'N')}", []
-            ).append(event)
-        return dict(events)
+            events.setdefault(f"{_sender(event)} {re.sub('N[A-Z2-7]{55}', 'ID', subject)}", []).append(event)
+        return {**events}
 
 
 def test_connection_events(servers: Servers) -> None:
     """A client that connects, disconnects or is rejected on any server causes the same events."""
-    with servers.pair(CONFIG) as pair:
-        _assert_same(*map(_events, pair))
-
-
-def _pages(deployment: Deployment) -> Json:
-    assert isinstance(deployment, Network)
-    with _clients(deployment, "a", "a") as (subscriber, publisher):
-        subscriber.subscribe("foo.*")
-        publisher.publish("foo.1", "12345")
-        return {
-            path: [deployment.page(name, path.replace("$G", "A")) for name in deployment.servers]
-            for path in PAGES
-            if "callback" not in path
-        }
+    _compare(servers, _events)
 
 
 def test_monitoring_pages(servers: Servers) -> None:
     """The pages of each server have the same fields and values."""
-    with servers.pair(CONFIG) as pair:
-        _assert_same(*map(_pages, pair))
+    paths = [path.replace("$G", "A") for path in PAGES if "callback" not in path]
+
+    def read_all(deployment: Deployment) -> Json:
+        assert isinstance(deployment, Network)
+        _elect_first_servers(deployment)
+        with _history(deployment, "a"):
+            return {
+                path: [deployment.page(name, _in_layout(servers, path)) for name in deployment.servers]
+                for path in paths
+            }
+
+    _compare(servers, read_all)

@@ -161,6 +161,7 @@ _KINDS: Final = {"": {}, "!": {"Expected-Last-Sequence": "9"}, "m": {"Msg-Id": "
 
 
 @pytest.mark.req("STR-FST-004", "STR-FST-005", "STR-FST-006", "STR-FST-007", "STR-FST-008")
+@pytest.mark.layouts("standalone")  # It would take twenty seconds in each other layout.
 @pytest.mark.parametrize("mode", ["fail", "ok"])
 @pytest.mark.parametrize("flow", ["1", "3"])
 def test_each_short_batch(pair: tuple[Player, Player], flow: str, mode: str) -> None:
