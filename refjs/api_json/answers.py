@@ -141,9 +141,13 @@ def stream_info(info: StreamInfo, page: Page, profile: Profile, *, leader: str, 
     return _answer("stream_info_response", f"{_page(page)},{_stream(info, profile, placed, alternates)}")
 
 
-def stream_names(page: Page, names: list[str]) -> bytes:
-    """Encode one page of stream names, with an empty page written as ``null`` (STR-INF-010)."""
-    return _answer("stream_names_response", f'{_page(page)},"streams":{string_array(names) if names else "null"}')
+def stream_names(page: Page, names: list[str], *, clustered: bool = False) -> bytes:
+    """Encode one page of stream names, with an empty page written as ``null`` (STR-INF-010).
+
+    A cluster writes ``[]`` instead if the page is empty only because of its offset.
+    """
+    shown = string_array(names) if names or (clustered and page.total) else "null"
+    return _answer("stream_names_response", f'{_page(page)},"streams":{shown}')
 
 
 def stream_list_item(info: StreamInfo, profile: Profile) -> bytes:

@@ -11,9 +11,9 @@ from typing import Final, TypeAlias, final
 
 from refjs.account.account import Account
 from refjs.engine.accounts import Accounts
-from refjs.engine.client_info import client_json
 from refjs.engine.event_header import begin_event
 from refjs.engine.options import BrokerOptions
+from refjs.engine.request_info import client_json
 from refjs.engine.router import Router
 from refjs.types.message import Message
 from refjs.types.rng import Rng
@@ -56,16 +56,16 @@ class ApiAudit:
         self._open[account.name, reply] = (subject, body.decode(errors="replace"), self.client_of(account))
 
     def client_of(self, account: Account) -> str:
-        """Return the requesting client's details as JSON.
+        """Return the requesting client's details as JSON, without its JWT (EVT-GEN-006).
 
         If the request came through a service import, only the client details that the import shares are included
         (PRO-ACC-003).
         """
         requester = self._router.requester
         if requester is not None:
-            return requester.through(account.name, share=True).json()
+            return requester.through(account.name, share=True).json(with_jwt=False)
         speaker = self._router.speaker
-        return self._router.remote_speaker if speaker is None else client_json(speaker, self._options)
+        return self._router.remote_speaker if speaker is None else client_json(speaker, self._options, with_jwt=False)
 
     def client_for_peers(self, name: str, request: Message) -> str:
         """Return the client's details for an API request that is routed to other servers, if an advisory needs them."""

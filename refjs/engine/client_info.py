@@ -6,7 +6,6 @@ from typing import Final
 
 from refjs.account.connection_kind import ConnectionKind, TlsState
 from refjs.engine.connection import Connection
-from refjs.engine.options import BrokerOptions
 from refjs.types.json_members import Members, array
 
 _TYPES: Final = {ConnectionKind.CLIENT: "nats", ConnectionKind.WEBSOCKET: "websocket"}
@@ -38,6 +37,13 @@ def claims_of(connection: Connection) -> tuple[str, str]:
     return connection.options.jwt, admitted.claims.claims.issuer
 
 
+def listed_claims_of(connection: Connection) -> tuple[str, str]:
+    """Return ``claims_of`` for ``/connz``, which omits a bearer JWT because anyone who reads it could log in."""
+    jwt, issuer_key = claims_of(connection)
+    claims = None if connection.admitted is None else connection.admitted.claims
+    return "" if claims is not None and claims.bearer else jwt, issuer_key
+
+
 def tags_of(connection: Connection) -> list[str]:
     """Return the tags in the connection's user JWT."""
     admitted = connection.admitted
@@ -57,12 +63,8 @@ def certificates_json(tls: TlsState) -> str:
     return array([members.done()])
 
 
-def client_json(connection: Connection, server: BrokerOptions | None = None, *, rtt: bool = True) -> str:
-    """Return a client's details as a JSON object.
-
-    For a JetStream advisory, pass ``server`` to include its name and cluster. If ``server`` is omitted, the JSON
-    object uses the system event format, which includes the account's name tag and the JWT details.
-    """
+def client_json(connection: Connection, *, rtt: bool = True) -> str:
+    """Return a client's details as a JSON object, in the format of system events."""
     members = Members()
     members.time("start", connection.started)
     members.text("host", connection.host)
@@ -73,17 +75,13 @@ def client_json(connection: Connection, server: BrokerOptions | None = None, *, 
     members.some_text("lang", connection.options.lang)
     members.some_text("ver", connection.options.version)
     members.some_number("rtt", connection.rtt if rtt else 0)
-    if server is not None:
-        members.text("server", server.server_name)
-        members.some_text("cluster", server.cluster_name)
     if connection.stopped:
         members.time("stop", connection.stopped)
-    if server is None:
-        jwt, issuer_key = claims_of(connection)
-        members.some_text("jwt", jwt)
-        members.some_text("issuer_key", issuer_key)
-        members.text("name_tag", connection.account.tag)
-        members.some_texts("tags", tags_of(connection))
+    jwt, issuer_key = claims_of(connection)
+    members.some_text("jwt", jwt)
+    members.some_text("issuer_key", issuer_key)
+    members.text("name_tag", connection.account.tag)
+    members.some_texts("tags", tags_of(connection))
     members.text("kind", "Client" if client_type(connection.kind) else "Leafnode")
     members.some_text("client_type", client_type(connection.kind))
     return members.done()

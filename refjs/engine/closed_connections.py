@@ -10,7 +10,7 @@ from refjs.account.closed_counts import Tally
 from refjs.account.config import GLOBAL
 from refjs.account.connection_kind import LEAF_KINDS, ConnectionKind
 from refjs.account.subscription import Subscription
-from refjs.engine.client_info import certificates_json, claims_of, tags_of, user_of
+from refjs.engine.client_info import certificates_json, listed_claims_of, tags_of, user_of
 from refjs.engine.connection import Connection
 from refjs.storage.codec import Reader, Writer
 from refjs.types.units import ConnId, Nanos
@@ -69,7 +69,7 @@ def remember(connection: Connection) -> bytes:
             len(connection.subs),
         ]
     )
-    jwt, issuer_key = claims_of(connection)
+    jwt, issuer_key = listed_claims_of(connection)
     out.texts(
         [
             connection.host,

@@ -56,7 +56,7 @@ class RequestInfo:
         """The round-trip time between the server and the requester in nanoseconds, or 0 if it is unknown."""
         return 0 if self._connection is None else self._connection.rtt
 
-    def json(self) -> str:
+    def json(self, *, with_jwt: bool = True) -> str:
         """Return the header value as JSON, in nats-server's field order and without empty fields."""
         members = Members()
         who = self._connection if self._shared else None
@@ -77,9 +77,9 @@ class RequestInfo:
             members.some_text("cluster", self._server.cluster_name)
         if who is not None:
             jwt, issuer_key = claims_of(who)
-            members.some_text("jwt", jwt)
+            members.some_text("jwt", jwt if with_jwt else "")
             members.some_text("issuer_key", issuer_key)
-            if jwt and who.admitted is not None and who.admitted.claims is not None:
+            if who.admitted is not None and who.admitted.claims is not None:
                 members.some_text("name_tag", who.admitted.claims.claims.name)
             members.some_texts("tags", tags_of(who))
             members.text("kind", "Client" if client_type(who.kind) else "Leafnode")
@@ -87,9 +87,9 @@ class RequestInfo:
         return members.done()
 
 
-def client_json(connection: Connection, server: BrokerOptions) -> str:
+def client_json(connection: Connection, server: BrokerOptions, *, with_jwt: bool = True) -> str:
     """Return the full details of a client of ``server`` as JSON."""
-    return RequestInfo(connection, connection.account.name, server, share=True).json()
+    return RequestInfo(connection, connection.account.name, server, share=True).json(with_jwt=with_jwt)
 
 
 def with_request_info(info: RequestInfo, block: bytes) -> bytes:

@@ -114,10 +114,10 @@ STEPS: Final[list[Step]] = [
 ]
 
 
-def conversation(server: Deployment) -> list[str]:
+def conversation(server: Deployment, steps: list[Step]) -> list[str]:
     """Return the answers of a server to all the steps, without what is its own."""
     with Requester((server.host, server.port)) as requester:
-        return [impersonal(requester.request(subject(endpoint), body)) for endpoint, body in STEPS]
+        return [impersonal(requester.request(subject(endpoint), body)) for endpoint, body in steps]
 
 
 def subject(endpoint: str) -> str:
@@ -140,11 +140,13 @@ def impersonal(answer: bytes) -> str:
 )  # fmt: skip
 def test_the_whole_api(servers: Servers) -> None:
     """Step by step both servers send the same answer, and at the end they have counted the same requests and errors."""
+    # A nats-server cluster lists no consumers for a missing stream instead of failing (docs/divergences.md).
+    steps = [step for step in STEPS if servers.layout.hubs == 1 or step[0] != "CONSUMER.LIST.X"]
     with servers.pair() as pair:
-        theirs, ours = map(conversation, pair)
+        theirs, ours = (conversation(each, steps) for each in pair)
     different = [
         (endpoint, body, "real", real, "refjs", own)
-        for (endpoint, body), real, own in zip(STEPS, theirs, ours, strict=True)
+        for (endpoint, body), real, own in zip(steps, theirs, ours, strict=True)
         if real != own
     ]
     assert different == []

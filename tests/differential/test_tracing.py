@@ -4,13 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import json
-from typing import Final, TypeAlias
+import re
+from typing import Any, Final, TypeAlias
 
 import nats
 import pytest
 from nats.aio.client import Client
 from nats.aio.msg import Msg
 from nats.aio.subscription import Subscription
+from nats.js.api import Placement
 
 from tests.differential.layouts.deployment import Deployment
 from tests.differential.layouts.pool import Servers
@@ -40,7 +42,7 @@ accounts {
 """
 _PARENT: Final = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-0"
 UNTRACED: Final = ({"traceparent": _PARENT + "0"}, {"Nats-Trace-Dest": "trace disabled"})
-TIMEOUT: Final = 60.0
+TIMEOUT: Final = 20.0
 
 
 async def _quiet(_: Exception) -> None:
@@ -60,11 +62,21 @@ async def _traces(reported: asyncio.Queue[Msg], reached: list[Subscription], *, 
         for event in trace["events"]:
             event.pop("ts")
             event.pop("cid", None)
+            if "hop" in event:
+                event["hop"] = event["hop"].count(".")  # the order in which routes are numbered is random
             if "error" in event and event["type"] == "js":
                 event["error"] = "any"  # nats-server has words of its own here
-        events = sorted(trace["events"], key=lambda event: str(event["type"]))  # the order is chance there
-        found.append((message.subject, trace["request"], events, sorted(trace)))
-    return [found, [await _drain(each) for each in reached]]
+        events = sorted(trace["events"], key=str)  # the order is chance there
+        found.append((message.subject, _without_chance(trace["request"]), events, sorted(trace)))
+    return [sorted(found, key=str), [await _drain(each) for each in reached]]
+
+
+def _without_chance(request: dict[str, Any]) -> object:
+    """Return a traced request without hop numbers, round-trip times and random reply subjects."""
+    text = json.dumps(request)
+    size = request["msgsize"] - sum(map(len, re.findall(r'(?<=rtt\\":)\d+', text)))
+    shown = re.sub(r'(?<=rtt\\":)\d+|(?<=_R_\.)[\w.]+', "", json.dumps({**request, "msgsize": size}))
+    return re.sub(r'(?<="Nats-Trace-Hop": \[")[\d.]+', lambda hop: str(hop[0].count(".")), shown)
 
 
 async def _drain(subscription: Subscription) -> int:
@@ -83,8 +95,9 @@ async def _play(server: Deployment) -> Seen:
     reached = [await receiver.subscribe(pattern) for pattern in patterns]
     reached += [await receiver.subscribe("x.q", queue="q"), await other.subscribe("st")]
     js = receiver.jetstream()
-    await js.add_stream(name="S", subjects=["s.*"])
-    await js.add_stream(name="I", subjects=["i.*"], retention="interest")
+    placement = Placement(tags=["n2"]) if "n2" in server.servers else None
+    await js.add_stream(name="S", subjects=["s.*"], placement=placement)
+    await js.add_stream(name="I", subjects=["i.*"], retention="interest", placement=placement)
     for client in (receiver, other, publisher):
         await client.flush()
     seen: Seen = []

@@ -334,8 +334,14 @@ class LeafConnections:
     def _services(self, account: Account) -> tuple[Subject, ...]:
         """Return the subject prefixes of the built-in services offered to leaf nodes (LEAF-DOM-001, LEAF-DOM-002)."""
         domain = self._engine.options.domain
-        services = [f"$JS.{domain}.API.".encode()] if domain and self._engine.options.jetstream else []
+        prefix = b"$JS.%b.API." % domain.encode() if domain else b"$JS.API."
+        services = [prefix] if self._engine.options.jetstream and (domain or self._shares_jetstream(account)) else []
         return (*services, *(_OF_SYSTEM if account is self._engine.accounts.system else _OF_OTHER_ACCOUNTS))
+
+    def _shares_jetstream(self, account: Account) -> bool:
+        """Return whether an empty ``default_js_domain`` lets the account's JetStream subjects cross (LEAF-PRM-004)."""
+        options = self._engine.options
+        return not options.domain and (account.name, "") in options.default_js_domains
 
     def _begin(self, link: LeafLink) -> None:
         """Send this server's subscriptions to the remote server, and send a PING to measure the round-trip time.
@@ -344,6 +350,9 @@ class LeafConnections:
         """
         account = link.connection.account
         self._loops.watch(account)
+        if self._shares_jetstream(account):
+            link.incoming.allow_jetstream()
+            link.outgoing.allow_jetstream()
         self._log_jetstream_domains(link)
         link.begin()
         self.ping(link.connection)
@@ -402,7 +411,7 @@ class LeafConnections:
         """Deliver a remote message, or disconnect a leaf node that publishes on a forbidden subject (LEAF-PRM-001)."""
         link = self.links.get(connection.id)
         subject = operation.subject
-        if link is None or stays_here(subject):
+        if link is None or (stays_here(subject) and not self._shares_jetstream(connection.account)):
             return
         connection.in_msgs += 1
         connection.in_bytes += len(operation.body)

@@ -11,13 +11,13 @@ from refjs.types.units import Subject
 from refjs.wire.leaf_info import SubjectList
 
 NEVER: Final = (b"$JS.API.>", b"$KV.>", b"$OBJ.>")
-"""The JetStream subjects that never cross a leaf node connection (LEAF-PRM-004)."""
+"""The JetStream subjects that do not cross a leaf node connection by default (LEAF-PRM-004)."""
 
 _KNOWN_MAX: Final = 1 << 12
 
 
 def stays_here(subject: Subject) -> bool:
-    """Return whether messages on ``subject`` are always blocked from crossing a leaf node connection."""
+    """Return whether messages on ``subject`` are blocked from crossing a leaf node connection by default."""
     return any(matches(never, subject) for never in NEVER)
 
 
@@ -32,6 +32,10 @@ class LeafPermissions:
         self._allow: list[Subject] | None = None
         self._deny: list[Subject] = list(NEVER)
         self._known: dict[Subject, bool] = {}
+
+    def allow_jetstream(self) -> None:
+        """Remove the default restriction, but keep all configured ones."""
+        self._deny = self._deny[len(NEVER) :]
 
     def allow_only(self, subjects: list[str]) -> None:
         """Allow only ``subjects`` to cross the link."""

@@ -9,7 +9,7 @@ from refjs.account.config import GLOBAL
 from refjs.account.subscription import Subscription
 from refjs.broker.monitoring.page_options import ALL, CLOSED, OPEN, BadOptionError, PageOptions
 from refjs.broker.monitoring.page_source import PageSource, span, subscription_detail, window
-from refjs.engine.client_info import certificates_json, claims_of, client_type, tags_of, user_of
+from refjs.engine.client_info import certificates_json, client_type, listed_claims_of, tags_of, user_of
 from refjs.engine.closed_connections import ClosedConnection
 from refjs.engine.connection import Connection
 from refjs.lazy_dataclass import dataclass
@@ -200,7 +200,7 @@ def _add_claims(members: Members, connection: _Shown) -> None:
         jwt, issuer_key, tags = connection.jwt, connection.issuer_key, list(connection.tags)
         tag = connection.account_tag if connection.has_account else ""
     else:
-        jwt, issuer_key = claims_of(connection)
+        jwt, issuer_key = listed_claims_of(connection)
         tag, tags = connection.account.tag, tags_of(connection)
     members.some_text("jwt", jwt)
     members.some_text("issuer_key", issuer_key)

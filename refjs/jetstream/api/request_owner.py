@@ -16,6 +16,8 @@ from refjs.jetstream.api.account_streams import AccountStreams
 from refjs.jetstream.api.metadata_log import MetadataLog
 
 _SHOWN: Final = "STREAM.INFO"
+_LOOKED_UP_FIRST: Final = ("STREAM.INFO", "STREAM.PURGE", "STREAM.MSG.GET", "STREAM.MSG.DELETE")
+"""The requests for which a cluster reports a missing stream before it reads the body."""
 _GONE: Final = {"CONSUMER.INFO": table.CONSUMER_OFFLINE, "CONSUMER.CREATE": table.INSUFFICIENT_RESOURCES}
 """The requests that get an error other than "stream is offline" when all replicas of the stream are offline."""
 
@@ -69,4 +71,10 @@ class RequestOwner:
     def _why_not_here(self, words: str, stream: str) -> ApiError | None:
         if not self._meta.leads():
             return table.CLUSTER_NOT_AVAIL
-        return _GONE.get(words, table.STREAM_OFFLINE) if stream in self._streams.assignments else None
+        if stream in self._streams.assignments:
+            return _GONE.get(words, table.STREAM_OFFLINE)
+        return (
+            table.STREAM_NOT_FOUND
+            if words in _LOOKED_UP_FIRST and not self._engine.cluster_view.is_standalone
+            else None
+        )

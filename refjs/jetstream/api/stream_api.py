@@ -217,7 +217,7 @@ class StreamApi:
             return
         names = self._streams.names(asked.subject)
         page, shown = page_of(names, asked.offset, NAMES_PAGE)
-        request.answer(answers.stream_names(page, shown))
+        request.answer(answers.stream_names(page, shown, clustered=not self._engine.cluster_view.is_standalone))
 
     def list(self, request: ApiRequest) -> None:
         """Reply with one page of stream infos (STR-INF-011)."""

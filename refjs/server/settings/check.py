@@ -117,7 +117,7 @@ def _wrong_default_domains(options: ServerOptions, *, operated: bool) -> Iterato
     for name, domain in options.default_js_domains:
         if not operated and name not in known and name != GLOBAL:
             yield f'in non operator mode, `default_js_domain` references non existing account "{name}"'
-        if options.jetstream and name in known and known[name].jetstream is not None:
+        if domain and options.jetstream and name in known and known[name].jetstream is not None:
             yield f'default_js_domain contains account name "{name}" with enabled JetStream'
         if domain and not is_valid_config_subject(f"$JS.{domain}.API".encode()):
             yield f'default_js_domain contains account "{name}" with invalid domain name "{domain}"'

@@ -73,7 +73,7 @@ def find_user(security: SecurityConfig, name: str, password: str) -> tuple[str, 
 def user_claims(user: UserConfig) -> Claims:
     """Return the name, permissions and limits of a user JWT."""
     rights = user.permissions or Permissions()
-    claims: Claims = {"name": user.name, "pub": _rule(rights.publish), "sub": _rule(rights.subscribe)}
+    claims: Claims = {"name": user.name or "anonymous", "pub": _rule(rights.publish), "sub": _rule(rights.subscribe)}
     if rights.responses is not None:
         claims["resp"] = {"max": rights.responses.max_msgs, "ttl": rights.responses.expires}
     return {**claims, "subs": -1, "data": -1, "payload": -1, "allowed_connection_types": sorted(user.connection_types)}
@@ -97,7 +97,7 @@ def account_tokens(accounts: tuple[AccountConfig, ...], *, jetstream: bool) -> M
 
 
 def _rule(rule: SubjectRule) -> Claims:
-    return {"allow": list(rule.allow or ()), "deny": list(rule.deny)}
+    return {name: list(subjects) for name, subjects in (("allow", rule.allow), ("deny", rule.deny)) if subjects}
 
 
 def _claims(account: AccountConfig, accounts: dict[str, AccountConfig], *, jetstream: bool) -> Claims:

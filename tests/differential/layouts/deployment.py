@@ -142,6 +142,7 @@ class Network(Deployment):
             [Destination(each.client_port, partial(self._rewrite, each)) for each in self._in_turn], self.await_idle
         )
         self._restarted = Restart.NONE
+        self._usage_is_stale = False
 
     @property
     def port(self) -> int:
@@ -188,8 +189,11 @@ class Network(Deployment):
             return json.load(answer)
 
     def _rewrite(self, position: Position, data: bytes) -> bytes:
-        if self._layout.hubs > 1 and self._plan.jetstream and b"API.INFO " in data:
+        asks_for_usage = b"API.INFO " in data
+        if asks_for_usage and self._usage_is_stale and self._layout.hubs > 1:
             time.sleep(_USAGE_SECONDS)
+        if b"PUB " in data:
+            self._usage_is_stale = not asks_for_usage
         return self._plan.rewrite(position, data)
 
     def _configure(self, config: str) -> None:

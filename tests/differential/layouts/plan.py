@@ -88,6 +88,7 @@ class Plan:
     def config(self, position: Position, positions: list[Position]) -> str:
         """Return the configuration file of the server at ``position``."""
         settings = {**self._settings, "server_name": position.name, "http": f"{HOST}:{position.monitor_port}"}
+        settings.setdefault("server_tags", [position.name])  # A test can place a stream by this tag.
         block = settings.pop("jetstream", None)
         if self.has_jetstream(position):
             domain = {"domain": "leaf" if position.is_leaf else "hub"} if self._layout.domains else {}

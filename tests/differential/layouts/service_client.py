@@ -64,7 +64,7 @@ class CalloutService:
 
     def __init__(self, port: int, security: SecurityConfig) -> None:
         self._security = security
-        self._client = _Subscriber(port, {"user": CALLOUT, "pass": CALLOUT}, CALLOUT_REQUESTS)
+        self._client = _Subscriber(port, {"user": CALLOUT, "pass": CALLOUT, "name": CALLOUT}, CALLOUT_REQUESTS)
         self._client.socket.settimeout(None)
         threading.Thread(target=self._run, name="callout", daemon=True).start()
 

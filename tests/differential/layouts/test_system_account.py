@@ -14,6 +14,7 @@ import pytest
 from tests.differential.layouts import claims
 from tests.differential.layouts.deployment import Deployment, Network
 from tests.differential.layouts.pool import Servers
+from tests.differential.layouts.service_client import CALLOUT
 from tests.differential.monitoring import Json, comparable
 from tests.differential.system_client import SystemClient
 from tests.differential.test_monitoring import PAGES
@@ -28,8 +29,11 @@ _NOT_COMPARED: Final = re.compile(
             # These depend on the ports, on the moment, or on the number of requests that the harness has made.
             r".*\.(cluster_port|urls\[\]|rid|active|last_seen|pending|pending_size|http_req_stats\..*)",
             r".*\.(meta|meta_cluster)\.replicas\[\]\.current",
-            # These include the responses to earlier requests of the test, whose sizes vary.
+            # These include the harness's own requests and JWTs, and earlier responses, whose sizes vary.
+            r'.*({"state":1}|state=(closed|all|ALL)).*\.(in|out)_(bytes|msgs)',
             r"\.\$SYS.*\.(connections\[\]\.out_(bytes|msgs)|subscriptions_list_detail\[\]\.msgs)",
+            # refjs shows these for a closed connection only with ``auth`` (docs/divergences.md, "Monitoring").
+            r'.*({"state":1}|state=(closed|ALL)).*\.(issuer_key|name_tag)',
             # These include the servers' own messages, subscriptions and logs (docs/divergences.md, "Monitoring").
             rf".*(VARZ.*\.data|statsz|varz.*\[\]|routes\[\]|leafs\[\])\.(subscriptions.*|{_TRAFFIC})",
             rf".*(account_statz\.(SYS|{claims.public('SYS')}|CALLOUT)|PING\.STATZ \[\].*)\.{_TRAFFIC}",
@@ -51,6 +55,8 @@ def differences(real: Json, ours: Json, path: str = "") -> Iterator[str]:
         elif path.endswith((".routes", ".leafs")):
             real, ours = sorted(real, key=_names), sorted(ours, key=_names)
     if isinstance(real, dict) and isinstance(ours, dict):
+        if real.get("name") == CALLOUT:  # The connection of the harness's own service.
+            return
         for name in {**real, **ours}:
             yield from differences(real.get(name, "absent"), ours.get(name, "absent"), f"{path}.{name}")
     elif isinstance(real, list) and isinstance(ours, list) and len(real) == len(ours):
@@ -92,6 +98,9 @@ def _clients(deployment: Deployment, *users: str) -> Iterator[list[SystemClient]
 @contextlib.contextmanager
 def _history(deployment: Deployment, user: str) -> Iterator[SystemClient]:
     """Send one message between two servers, and yield a client of ``user``."""
+    for name in "ab":  # In operator mode, a server knows an account only after it has been used.
+        with _clients(deployment, *[name] * len(deployment.servers)):
+            pass
     with _clients(deployment, user, "a", "a") as (asker, subscriber, publisher):
         subscriber.subscribe("foo.*")
         publisher.publish("foo.1", "12345")

@@ -33,11 +33,13 @@ system_account: SYS
 @pytest.mark.req("STR-API-002", "STR-API-004", "STR-API-005")
 def test_every_request_is_known(servers: Servers) -> None:
     """Each subject of the API is answered with its own type, about the stream that its place in the subject names."""
+    # A nats-server cluster does not respond to a snapshot request for a missing stream (docs/divergences.md).
+    endpoints = [each for each in ENDPOINTS if servers.layout.hubs == 1 or "SNAPSHOT" not in each]
     with servers.pair(reuse=True) as pair, connected(pair) as both:
-        answers = [[each.request(f"$JS.API.{endpoint}", b'{"x":1}') for endpoint in ENDPOINTS] for each in both]
+        answers = [[each.request(f"$JS.API.{endpoint}", b'{"x":1}') for endpoint in endpoints] for each in both]
     assert answers[1] == answers[0]
     kinds = [json.loads(answer)["type"] for answer in answers[0]]
-    assert len(set(kinds)) == len(ENDPOINTS)
+    assert len(set(kinds)) == len(endpoints)
 
 
 def _ask_as_admin(server: Deployment, endpoint: str) -> Json:

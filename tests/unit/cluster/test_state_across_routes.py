@@ -95,3 +95,14 @@ def test_a_cluster_answers_a_repeated_create_in_its_own_way() -> None:
     assert create(100)["did_create"]
     assert not {"did_create", "error"} & set(create(100))
     assert create(1001)["error"]["err_code"] == 10058
+
+
+@pytest.mark.req("STR-INF-010")
+def test_a_cluster_looks_up_a_stream_before_it_reads_the_request() -> None:
+    """A missing stream is reported before a bad body, and a page beyond the last stream is an empty list."""
+    client = cluster().connect("n1")
+    for endpoint in ("INFO", "PURGE", "MSG.GET", "MSG.DELETE"):
+        assert client.api(f"STREAM.{endpoint}.S", {"unknown": 1})["error"]["err_code"] == 10059
+    assert client.api("STREAM.NAMES")["streams"] is None
+    client.api("STREAM.CREATE.S", {"name": "S"})
+    assert client.api("STREAM.NAMES", {"offset": 7})["streams"] == []
