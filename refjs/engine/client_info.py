@@ -40,8 +40,7 @@ def claims_of(connection: Connection) -> tuple[str, str]:
 def listed_claims_of(connection: Connection) -> tuple[str, str]:
     """Return ``claims_of`` for ``/connz``, which omits a bearer JWT because anyone who reads it could log in."""
     jwt, issuer_key = claims_of(connection)
-    claims = None if connection.admitted is None else connection.admitted.claims
-    return "" if claims is not None and claims.bearer else jwt, issuer_key
+    return "" if connection.admitted is not None and connection.admitted.is_bearer else jwt, issuer_key
 
 
 def tags_of(connection: Connection) -> list[str]:

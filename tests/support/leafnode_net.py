@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 from collections import deque
+from dataclasses import replace
+from typing import Any
 
 from refjs.account.config import SecurityConfig
 from refjs.broker.broker import Broker
@@ -135,8 +137,9 @@ class Net:
         domain: str = "",
         security: SecurityConfig | None = None,
         leaf: LeafOptions = OF_LEAF_PORT,
+        **changes: Any,  # noqa: ANN401 - fields of BrokerOptions
     ) -> Server:
-        """Return a new broker, with JetStream where it has a domain."""
+        """Return a new broker, with JetStream if it has a domain. ``changes`` replace other options."""
         self._seed += 1
         options = BrokerOptions(
             server_name=name,
@@ -145,7 +148,7 @@ class Net:
             security=security or SecurityConfig(),
             leaf=leaf,
         )
-        return Server(self, options, self._seed)
+        return Server(self, replace(options, **changes), self._seed)
 
     def join(self, leaf: Server, hub: Server, remote: LeafRemoteOptions | None = None) -> tuple[End, End]:
         """Connect ``leaf`` to ``hub``; return the ends of the link, the leaf's first."""

@@ -22,7 +22,7 @@ from tests.differential.layouts.service_client import CALLOUT, ISSUER
 Settings: TypeAlias = dict[str, Any]
 
 _CONNECT: Final = re.compile(rb"^CONNECT (\{.*\})(?=\r\n)", re.MULTILINE)
-_API_REQUEST: Final = re.compile(rb"^(H?PUB \$JS\.)(?=API\.)", re.MULTILINE)
+_API_REQUEST: Final = re.compile(rb"^(H?PUB \$JS\.)(?=API\.(?!META\.))", re.MULTILINE)
 _STREAM_CONFIG: Final = re.compile(
     rb'^(PUB \$JS\.API\.STREAM\.(?:CREATE|UPDATE)\.\S+ \S+) (\d+)\r\n\{(?=")', re.MULTILINE
 )

@@ -32,6 +32,7 @@ _NOT_COMPARED: Final = re.compile(
             # These include the harness's own requests and JWTs, and earlier responses, whose sizes vary.
             r'.*({"state":1}|state=(closed|all|ALL)).*\.(in|out)_(bytes|msgs)',
             r"\.\$SYS.*\.(connections\[\]\.out_(bytes|msgs)|subscriptions_list_detail\[\]\.msgs)",
+            r".*\.leafs\[\]\.compression",  # docs/divergences.md, "Leaf nodes"
             # refjs shows these for a closed connection only with ``auth`` (docs/divergences.md, "Monitoring").
             r'.*({"state":1}|state=(closed|ALL)).*\.(issuer_key|name_tag)',
             # These include the servers' own messages, subscriptions and logs (docs/divergences.md, "Monitoring").
@@ -57,6 +58,8 @@ def differences(real: Json, ours: Json, path: str = "") -> Iterator[str]:
     if isinstance(real, dict) and isinstance(ours, dict):
         if real.get("name") == CALLOUT:  # The connection of the harness's own service.
             return
+        if real.get("kind") == "Leafnode":  # Its subscriptions include those of the other server's own services.
+            ours = {**ours, **{name: value for name, value in real.items() if name.startswith("subscriptions")}}
         for name in {**real, **ours}:
             yield from differences(real.get(name, "absent"), ours.get(name, "absent"), f"{path}.{name}")
     elif isinstance(real, list) and isinstance(ours, list) and len(real) == len(ours):

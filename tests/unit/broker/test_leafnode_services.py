@@ -51,6 +51,18 @@ def test_each_side_keeps_its_own_jetstream() -> None:
     assert b'{"stream":"KV_b","domain":"hub","seq":1}' in client.take()
 
 
+@pytest.mark.req("LEAF-PRM-004")
+@pytest.mark.parametrize(("on_hub", "on_leaf"), [(True, True), (True, False), (False, True)])
+def test_an_empty_default_domain_shares_jetstream(*, on_hub: bool, on_leaf: bool) -> None:
+    """A leaf without JetStream uses its hub's API only if both servers set an empty ``default_js_domain``."""
+    net = Net()
+    hub = net.server("hub", jetstream=True, default_js_domains=(("$G", ""),) * on_hub)
+    leaf = net.server("leaf", default_js_domains=(("$G", ""),) * on_leaf)
+    net.join(leaf, hub)
+    client = leaf.client(b"SUB in 1", b"PUB $JS.API.INFO in 0", b"")
+    assert (b"account_info_response" in client.take()) is (on_hub and on_leaf)
+
+
 @pytest.mark.req("CLU-DOM-002", "STR-MIR-001")
 def test_a_stream_of_another_domain_is_named_by_its_api() -> None:
     """A mirror finds its origin by the prefix of the domain's API; the short form is one that clients translate."""
