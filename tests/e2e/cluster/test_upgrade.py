@@ -245,6 +245,7 @@ def test_no_newer_frame_is_sent_to_a_server_of_0_2_0(tmp_path: Path) -> None:
     account = "accounts {A {users: [{user: a}], jetstream {max_file: 1G}}}\nno_auth_user: a"
     config = account + '\nleafnodes {listen: "127.0.0.1:-1"}'
     with MixedCluster(tmp_path, check_out("0.2.0", tmp_path / "old"), config) as cluster:
+        asyncio.run(until(lambda: all(map(_is_healthy, cluster.servers.values())), "the cluster is healthy"))
         cluster.stop("n1")
         cluster.start("n1", None)
         [port] = re.findall(r"leafnode connections on \S+:(\d+)", cluster.servers["n1"].log)

@@ -1,0 +1,83 @@
+"""A replica of refjs 0.2.0, from the Git history, applies each log entry to the same state (docs/upgrading.md)."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from typing import Final
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from refjs.consumer.entries import Requeue, Reset
+from refjs.replica.entries import Adopt, ForConsumer, GroupEntry, ReleaseForConsumer, RemoveUnneeded
+from refjs.replica.replica import Replica
+from refjs.stream.entries import MessageLost, PurgeRange, TrimPerSubject, TrimRange
+from refjs.types.config import StreamConfig
+from refjs.types.plain import encode_config
+from refjs.types.profile import DEFAULT
+from refjs.types.units import SECOND
+from tests.properties.test_replica_determinism import CODEC, Send, entries, names, seqs, stream_configs
+from tests.support.released_refjs import check_out
+
+_OLD_REPLICA: Final = """
+import sys
+from refjs.replica.entries import GroupCodec
+from refjs.replica.replica import Replica
+from refjs.types.profile import DEFAULT
+
+assert DEFAULT.release == "2.15.3"
+for line in sys.stdin:
+    snapshot, entry = map(bytes.fromhex, line.split())
+    replica = Replica.restore(snapshot, DEFAULT)
+    replica.apply(GroupCodec().decode(entry))
+    print(replica.snapshot().hex(), flush=True)
+"""
+"""A program that reads a snapshot and an entry from each line, and prints the resulting snapshot."""
+
+Apply = Callable[[bytes, bytes], bytes]
+
+_late, _starts, _ends = st.just(60 * SECOND), st.integers(1, 4), st.integers(4, 12)
+further_entries: Final[st.SearchStrategy[GroupEntry]] = st.one_of(
+    st.builds(PurgeRange, st.sampled_from([b"", b"a", b"b.>"]), _starts, _ends, _late),
+    st.builds(TrimRange, _starts, _ends, _late),
+    st.builds(TrimPerSubject, _starts, _ends, st.integers(1, 2), _late),
+    st.builds(ReleaseForConsumer, names, _starts, _ends),
+    st.builds(RemoveUnneeded, _starts, _ends),
+    st.builds(MessageLost, seqs, _late),
+    st.builds(Adopt, stream_configs.map(encode_config), st.integers(1, 3), _late),
+    st.builds(ForConsumer, names, st.builds(Reset, st.integers(0, 8), _late) | st.builds(Requeue, seqs, _late)),
+)
+
+
+@pytest.fixture(scope="module", name="apply_as_0_2_0")
+def _apply_as_0_2_0(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Apply]:
+    """Provide a function that lets 0.2.0 apply an encoded entry to a snapshot."""
+    root = check_out("0.2.0", tmp_path_factory.mktemp("old"))
+    command, environment = [sys.executable, "-c", _OLD_REPLICA], {**os.environ, "PYTHONPATH": str(root)}
+    with subprocess.Popen(command, cwd=root, env=environment, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as old:
+
+        def apply(snapshot: bytes, entry: bytes) -> bytes:
+            assert old.stdin is not None
+            assert old.stdout is not None
+            old.stdin.write(f"{snapshot.hex()} {entry.hex()}\n".encode())
+            old.stdin.flush()
+            return bytes.fromhex(old.stdout.readline().decode())
+
+        yield apply
+
+
+@pytest.mark.long
+@given(config=stream_configs, log=entries(), further=st.lists(further_entries, min_size=1, max_size=4))
+def test_both_versions_apply_an_entry_alike(
+    apply_as_0_2_0: Apply, config: StreamConfig, log: list[GroupEntry | Send], further: list[GroupEntry]
+) -> None:
+    """Version 0.2.0 reads this version's snapshots and entries, and reaches a byte-identical state."""
+    replica = Replica(config, 0, DEFAULT)
+    for step in (*log, *further):
+        entry, before = step.entry(replica) if isinstance(step, Send) else step, replica.snapshot()
+        replica.apply(entry)
+        assert apply_as_0_2_0(before, CODEC.encode(entry)) == replica.snapshot(), type(entry).__name__
