@@ -89,7 +89,7 @@ def with_defaults(
     refused = _check_start(filled) or _check_age(filled) or _fill_duplicate_window(filled, profile, pedantic=pedantic)
     refused = refused or _check_rollup(filled) or check_counter(filled) or _check_discard(filled)
     refused = refused or check_functions(filled, profile, pedantic=pedantic)
-    refused = refused or check_mirror(filled, others, pedantic=pedantic) or check_sources(filled, others)
+    refused = refused or check_mirror(filled, others, pedantic=pedantic) or check_sources(filled, others, profile)
     refused = refused or check_cycle(filled, others) or _check_subjects(filled)
     refused = refused or _check_renaming(filled, pedantic=pedantic) or _check_placement(filled)
     if refused is None and profile.versioned_assets:

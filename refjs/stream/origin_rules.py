@@ -17,6 +17,7 @@ from refjs.stream.origins import source_key
 from refjs.subject.grammar import collides, is_valid_config_subject, is_valid_literal
 from refjs.subject.interest import Interest
 from refjs.types.config import NOT_IN_NAME, ExternalStream, SourceConsumer, StreamConfig, StreamSource, SubjectTransform
+from refjs.types.profile import DEFAULT, Profile
 
 Others = Mapping[str, StreamConfig]
 
@@ -82,14 +83,14 @@ def _fit(config: StreamConfig, origin: StreamConfig, *, pedantic: bool) -> ApiEr
     return None
 
 
-def check_sources(config: StreamConfig, others: Others) -> ApiError | None:
+def check_sources(config: StreamConfig, others: Others, profile: Profile = DEFAULT) -> ApiError | None:
     """Return an error if any source in ``config`` is invalid, or None."""
     if config.sources and config.allow_msg_schedules:
         return table.SOURCE_WITH_MSG_SCHEDULES
     seen: set[str] = set()
     consumers: set[str] = set()
     for source in config.sources:
-        refused = _check_source(source) or _check_repeated(source_key(source), source, seen, consumers)
+        refused = _check_source(source, profile) or _check_repeated(source_key(source), source, seen, consumers)
         refused = refused or _check_size(config, source, others)
         if refused is not None:
             return refused
@@ -101,11 +102,13 @@ def _first(errors: Iterable[ApiError | None]) -> ApiError | None:
     return next((error for error in errors if error is not None), None)
 
 
-def _check_source(source: StreamSource) -> ApiError | None:
+def _check_source(source: StreamSource, profile: Profile) -> ApiError | None:
     if _is_no_name(source.name):
         return table.SOURCE_INVALID_STREAM_NAME
     if source.filter_subject and source.subject_transforms:
         return table.SOURCE_MULTIPLE_FILTERS_NOT_ALLOWED
+    if profile.checks_source_filter_early and not _is_filter(source.filter_subject):
+        return table.SOURCE_INVALID_SUBJECT_FILTER.filled(f"invalid subject {source.filter_subject}")
     for transform in source.subject_transforms:
         if not _is_filter(transform.src):
             return table.SOURCE_INVALID_SUBJECT_FILTER.filled(f"invalid subject {transform.src}")
@@ -143,8 +146,8 @@ def _check_size(config: StreamConfig, source: StreamSource, others: Others) -> A
 def check_filters(config: StreamConfig) -> ApiError | None:
     """Return an error if the filter of a mirror or source is not a valid subject, or None.
 
-    nats-server checks the filter of a mirror or source last, after the rest of the stream configuration has been
-    validated.
+    nats-server checks the filter of a mirror last, after the rest of the stream configuration has been validated.
+    Releases up to 2.15.3 do the same for a source.
     """
     mirror = config.mirror
     if mirror is not None and not _is_filter(mirror.filter_subject):

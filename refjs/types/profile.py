@@ -92,7 +92,9 @@ class Profile:
     reports_reserved_replicas: bool
     """Account info counts the reserved bytes of every replica, unless the account has tiers (CLU-ACC-003)."""
     shows_connect_line: bool
-    """``/varz`` shows ``max_connect_line`` and ``key_algorithms`` (EVT-MON-002)."""
+    """CONNECT has its own limit, ``max_connect_line``, which ``/varz`` shows with ``key_algorithms`` (PRO-OPS-012)."""
+    checks_source_filter_early: bool
+    """The server rejects an invalid ``filter_subject`` of a source with 10145, also in an update (STR-SRC-002)."""
     strict_jwts: bool
     """The server refuses outdated, deleted and untrusted account JWTs, and an expired operator JWT (CFG-TOP-008)."""
 
@@ -188,6 +190,7 @@ def profile(release: str) -> Profile:
         keeps_work_queue_filter=version >= (2, 15, 4),
         reports_reserved_replicas=version >= (2, 15, 4),
         shows_connect_line=version >= (2, 15, 4),
+        checks_source_filter_early=version >= (2, 15, 4),
         strict_jwts=version >= (2, 15, 4),
         exhausts_on_timeout=version >= (2, 15, 4),
     )

@@ -40,11 +40,13 @@ from refjs.server.settings.mappings import mappings
 from refjs.server.settings.operator import allowed_algorithms, operator_mode
 from refjs.server.settings.tls import tls
 from refjs.server.settings.unsupported import note_unsupported
+from refjs.types.profile import DEFAULT
 from refjs.types.quoting import go_quote
 from refjs.types.time_text import format_duration
 from refjs.types.units import SECOND, Nanos
 
 _INT32_MAX: Final = (1 << 31) - 1
+_JWT_CONNECT_LINE: Final = 65_536
 _LAME_DUCK_MIN: Final = 30 * SECOND
 _DEFAULTS: Final = Limits()
 _FLAGS_NOT_DONE: Final = ("js_api_reply_v2",)
@@ -126,6 +128,15 @@ def _options(values: dict[str, Value], path: str, notes: Notes) -> ServerOptions
         js=js.config,
     )
     block.finish()
+    return _with_room_for_jwts(options)
+
+
+def _with_room_for_jwts(options: ServerOptions) -> ServerOptions:
+    """Raise the default ``max_connect_line`` if clients log in with JWTs or through an auth callout (PRO-OPS-012)."""
+    limits = options.limits
+    is_default = not limits.max_connect_line and MAX_CONTROL_LINE <= limits.max_control_line < _JWT_CONNECT_LINE
+    if is_default and DEFAULT.shows_connect_line and (options.resolver.in_use or options.security.callout is not None):
+        return replace(options, limits=replace(limits, max_connect_line=_JWT_CONNECT_LINE))
     return options
 
 

@@ -197,7 +197,7 @@ def test_any_web(server: Requester, streams: list[tuple[str, Fields]]) -> None:
 
 @pytest.mark.req("STR-SRC-002", "STR-MIR-006")
 def test_a_filter_that_is_no_subject(server: Requester) -> None:
-    """Both refuse it in a new stream, behind a name that is taken; refjs refuses it in an update as well."""
+    """Both servers refuse it in a new stream. In an update, only refjs and releases since 2.15.4 refuse it."""
     unfit: Fields = {"sources": [{"name": "O", "filter_subject": "a..b"}]}
     mirror: Fields = {"name": "F", "mirror": {"name": "O", "filter_subject": "o.a"}}
     said: list[object] = []
@@ -215,4 +215,7 @@ def test_a_filter_that_is_no_subject(server: Requester) -> None:
         for name in ("F", "Z"):
             server.ask(f"STREAM.DELETE.{name}")
     assert said[0] == said[1]
-    assert updated == [(500, 10049, "subject filter 'a..b' for the source: invalid subject"), None]
+    if followed().checks_source_filter_early:
+        assert updated == [(400, 10145, "source transform source: invalid subject a..b")] * 2
+    else:
+        assert updated == [(500, 10049, "subject filter 'a..b' for the source: invalid subject"), None]

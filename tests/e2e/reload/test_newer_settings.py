@@ -9,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from refjs.testing.cluster import free_ports
+from refjs.testing.identities import operator_key, operator_token
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 from tests.e2e.conftest import KINDS
 from tests.e2e.reload.test_reload import Kind, exchange, reload
@@ -39,6 +40,18 @@ def test_max_connect_line_limits_only_connect(kind: Kind) -> None:
         for text, limit in (("max_connect_line: 50", 50), ("max_control_line: 100", 100)):
             _reload(server, text)
             assert (_admits(server, limit), _admits(server, limit + 1)) == (True, False)
+
+
+@pytest.mark.req("PRO-OPS-012")
+@pytest.mark.parametrize("kind", NEWEST)
+def test_operator_mode_has_room_for_large_jwts(kind: Kind) -> None:
+    """In operator mode, a long CONNECT line reaches authentication unless max_control_line has been lowered."""
+    config = f"operator: {operator_token(operator_key())}\nresolver: MEM\n"
+    connect = b'CONNECT {"jwt":"%b"}\r\n' % (b"x" * 9_000)
+    with kind(config=config + "max_control_line: 5000", jetstream=False) as server:
+        assert b"Authorization Violation" in exchange(server, connect)
+        _reload(server, config + "max_control_line: 4095")
+        assert b"maximum control line exceeded" in exchange(server, connect)
 
 
 @pytest.mark.req("PRO-OPS-013")

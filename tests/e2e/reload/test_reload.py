@@ -52,7 +52,10 @@ def exchange(server: ServerProcess, connect: bytes) -> bytes:
         client.sendall(connect + b"PING\r\n")
         said = b""
         while not said.endswith(b"PONG\r\n"):
-            chunk = client.recv(65_536)
+            try:
+                chunk = client.recv(65_536)
+            except ConnectionResetError:  # the server closed the socket with input still unread
+                break
             if not chunk:
                 break
             said += chunk
