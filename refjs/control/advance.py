@@ -47,6 +47,7 @@ class _Advance:
         self.fired: dict[DataTimer, tuple[Nanos, int]] = {}
         """The first firing and the number of firings of each timer. The key's own time is 0."""
         self._silent: Counter[Silence] = Counter()
+        self._busy_steps = 0
 
     async def step(self, end: Nanos, *, to_end: bool) -> bool:
         """Let clients react, and move to the next timer. Return False if there is none until ``end``."""
@@ -73,7 +74,7 @@ class _Advance:
         await asyncio.sleep(0)  # Other test servers share the event loop.
         sandbox.check_alive()
         if self._settled != sandbox.reactions.messages or sandbox.is_busy:
-            await sandbox.reactions.settle(self._wait, end, self._silent, self._give_up)
+            self._busy_steps += not await sandbox.reactions.settle(self._wait, end, self._silent, self._give_up)
             self._settled = sandbox.reactions.messages
 
     def _evidence(self, timer: DataTimer) -> object:
@@ -89,7 +90,9 @@ class _Advance:
     def _too_slow(self) -> str:
         moved = format_duration(self._sandbox.now - self.start)
         busiest = max(self.fired, key=lambda timer: self.fired[timer][1], default=None)
-        cause = "clients kept the server busy" if busiest is None else _describe(busiest, self.fired[busiest][1])
+        cause = "clients kept sending messages" if self._busy_steps else "the server waited for clients"
+        if busiest is not None and self.fired[busiest][1] > self._busy_steps:
+            cause = _describe(busiest, self.fired[busiest][1])
         limit = format_duration(self._timeout)
         return f"the clock moved only {moved} in {limit} of real time ({cause}); advance less or raise the timeout"
 
@@ -102,8 +105,11 @@ class _Advance:
         for each, count in self._silent.items():
             missed = f"{count} {'delivery' if count == 1 else 'deliveries'} of {each.stream} > {each.consumer}"
             text.append(f"  Client {each.client} did not react to {missed if each.consumer else 'a ping'}.")
+        if self._busy_steps:
+            text.append("  Clients kept sending messages, so the clock may have overtaken some of their reactions.")
         return {
             "advanced": moved,
+            "quiet": not self._busy_steps,
             "fired": [_to_json(timer._replace(at=at)) | {"count": n} for timer, (at, n) in self.fired.items()],
             "silent": [each._asdict() | {"count": count} for each, count in self._silent.items()],
             "text": text,

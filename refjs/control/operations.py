@@ -73,6 +73,7 @@ _TIMER: Final = {
 }
 _ADVANCED: Final = {
     "advanced": value("string", "how far the clock moved"),
+    "quiet": value("boolean", "whether the clients became quiet at every step"),
     "fired": records("the timers that fired", **_TIMER, count=value("integer", "how often the timer fired")),
     "silent": records(
         "the clients that did not react in time",

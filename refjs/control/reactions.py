@@ -159,8 +159,8 @@ class Reactions:
             expected.in_progress.add(seen.seq)  # The handler is still at work, so the wait continues.
         self.notify()
 
-    async def settle(self, wait: Nanos, end: Nanos, silent: Counter[Silence], give_up: float) -> None:
-        """Return after the clients have reacted to everything, or after the wait for them has run out.
+    async def settle(self, wait: Nanos, end: Nanos, silent: Counter[Silence], give_up: float) -> bool:
+        """Wait until each client has reacted or has missed its chance. Return False if clients never became quiet.
 
         ``end`` is the time to which the clock will move. ``give_up`` is a limit on the monotonic clock, in seconds.
         """
@@ -179,6 +179,7 @@ class Reactions:
                 quiet += 1
             else:
                 quiet, busy = 0, busy + 1
+        return quiet == _QUIET_ROUNDS
 
     async def flush_clients(self) -> None:
         """Return after the server has everything that its clients have written so far."""

@@ -65,8 +65,8 @@ class Test:
         consumer, handle = await self.pull(**config), self._noting(handler)
 
         async def work() -> None:
-            while True:
-                with suppress(TimeoutError):
+            while not self.nc.is_closed:
+                with suppress(TimeoutError, nats.errors.ConnectionClosedError):
                     for message in await consumer.fetch(1, timeout=5):
                         await handle(message)
 

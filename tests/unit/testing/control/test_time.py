@@ -161,6 +161,22 @@ async def test_an_endless_schedule_stops_at_the_timeout(refjs_async: AsyncContro
     assert await shop.count() == 1 + (await refjs_async.now() - START).total_seconds()
 
 
+@coroutine
+async def test_clients_that_never_become_quiet_are_reported(refjs_async: AsyncControl) -> None:
+    """An endless exchange of messages delays each step only for a bounded number of round trips."""
+    shop = await Shop.at(refjs_async.url)
+    assert (await refjs_async.advance("1s"))["quiet"]
+
+    async def echo(_message: Msg) -> None:
+        await shop.nc.publish("echo")
+
+    await shop.nc.subscribe("echo", cb=echo)
+    for _ in range(3):
+        await shop.nc.publish("echo")
+    reply = await refjs_async.advance("1s")
+    assert (reply["quiet"], reply["now"]) == (False, "2030-01-01T00:00:02Z")
+
+
 @pytest.mark.parametrize(
     ("fields", "sentence"),
     [
