@@ -294,6 +294,8 @@ class TrustConfig:
     """The public keys of the only accounts that may connect. An empty set allows all accounts."""
     default_sentinel: str = ""
     """The user JWT that the server uses for clients that present no JWT."""
+    leaf_accounts: tuple[str, ...] = ()
+    """The local accounts of the leaf node remotes, which the server loads without waiting for a client."""
 
 
 @final

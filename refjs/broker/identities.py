@@ -47,7 +47,7 @@ class Identities:
                 from refjs.broker.clients.callout_users import CalloutUsers
 
                 callout = Callout(engine, outside.identity, outside.zones, token)
-                self.authenticator = CalloutUsers(self.known, security.callout, callout, engine.accounts)
+                self.authenticator = CalloutUsers(self.known, security.callout, callout, engine)
             return
         from refjs.account.claims.trust import Trust
         from refjs.broker.clients.auth_callout import Callout
@@ -62,7 +62,7 @@ class Identities:
         self.lookups = ClaimLookups(engine, self.claimed)
         self.authenticator = self._users = OperatorUsers(engine, self.claimed, self.lookups, callout)
         _find_system_account(self.claimed, security.system_account)
-        for account in jetstream.sleeping_accounts() if jetstream is not None else []:
+        for account in [*security.trust.leaf_accounts, *([] if jetstream is None else jetstream.sleeping_accounts())]:
             self.claimed.want(account)
 
     def follow_updates(self, clients: Clients) -> None:
@@ -81,6 +81,8 @@ class Identities:
         assert self._updates is not None, "``follow_updates`` must be called first"
         self.claimed.reload(Trust(config, self._engine.crypto.signature_matches))
         self._updates.trust_reloaded()
+        for account in config.leaf_accounts:
+            self.claimed.want(account)
 
 
 def _find_system_account(accounts: ClaimedAccounts, name: str) -> None:

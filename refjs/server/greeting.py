@@ -34,6 +34,9 @@ def greetings(options: ServerOptions) -> Iterator[tuple[Level, str]]:
             yield Level.INFO, f"    Unsupported:   {', '.join(unknown)}"
     if _has_plain_passwords(options):
         yield Level.WARN, "Plaintext passwords detected, use nkeys or bcrypt"
+    algorithms = options.security.allowed_algorithms
+    if "ed25519" in algorithms and "ed25519-nkey" not in algorithms:
+        yield Level.INFO, 'Expanded allowed_algorithms "ed25519" to also include "ed25519-nkey"'
     if options.config_file:
         yield Level.INFO, f"Using configuration file: {options.config_file} ({options.config_digest})"
     if options.not_served:

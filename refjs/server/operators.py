@@ -21,10 +21,18 @@ from refjs.server.log.logs import Log
 from refjs.server.options import ResolverConfig, ResolverKind, ServerOptions
 from refjs.types.log_line import Level
 from refjs.types.profile import DEFAULT
+from refjs.types.quoting import go_quote
+from refjs.types.time_text import format_time
+from refjs.types.units import SECOND
 
 _FILES: Final = (ResolverKind.FULL, ResolverKind.CACHE)
 _NO_SYSTEM: Final = (
     "using nats based account resolver - the system account needs to be specified in configuration or the operator jwt"
+)
+_NO_LEAF_ACCOUNT: Final = (
+    "operator mode requires account nkeys in remotes. Please add an `account` key to each remote in your `leafnodes` "
+    "section, to assign it to an account. Each account value should be a valid account NKey ID starting with the "
+    "letter 'A'"
 )
 
 
@@ -46,7 +54,10 @@ def trusting(options: ServerOptions, verify: Verify) -> SecurityConfig:
         trusted_keys=resolver.trusted_keys,
         pinned_accounts=resolver.pinned_accounts,
         default_sentinel=resolver.default_sentinel,
+        leaf_accounts=tuple(remote.account for remote in (options.leafnodes.remotes if options.leafnodes else ())),
     )
+    if not all(is_public(account, Role.ACCOUNT) for account in config.leaf_accounts):
+        raise StartError(_NO_LEAF_ACCOUNT)
     _refuse_contradictions(security, resolver)
     try:
         for token in config.operators:
@@ -109,6 +120,7 @@ def _verified(_key: bytes, _message: bytes, _signature: bytes) -> bool:
 
 def reload_store(store: ClaimStore, options: ServerOptions, security: SecurityConfig, log: Log) -> None:
     """Give a running server's JWT store the preloaded JWTs of a new configuration."""
+    _warn_of_expiry(security, log)
     tokens = trusted_preload(options.resolver, security, log)
     if isinstance(store, MemoryClaims):
         store.replace(tokens)
@@ -176,10 +188,21 @@ def greet(security: SecurityConfig, preload: tuple[tuple[str, str], ...], verify
         log.note("Trusted Operators")
     for operator in Trust(security.trust, verify).operators:
         _introduce(operator, log)
+    _warn_of_expiry(security, log)
     for account, token in preload:
         _warn(account, token, verify, log)
     if security.system_account == SYSTEM:
         log.write(Level.WARN, "Trusted Operators should utilize a System Account")
+
+
+def _warn_of_expiry(security: SecurityConfig, log: Log) -> None:
+    """Log a warning for each operator JWT that will expire, because the server then refuses all logins."""
+    for operator in map(_parsed, security.trust.operators if security.trust is not None else ()):
+        claims = operator.claims
+        if claims.expires:
+            who, when = f"{go_quote(claims.name)} ({claims.subject})", format_time(claims.expires * SECOND)
+            advice = "renew and reload before expiry to avoid authentication outage"
+            log.write(Level.WARN, f"Trusted operator {who} has an expiration at {when}; {advice}")
 
 
 def _warn(account: str, token: str, verify: Verify, log: Log) -> None:

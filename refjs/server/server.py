@@ -209,9 +209,9 @@ class Server:
         assert self._node is not None, "the server must be started first"
         from refjs.server.reload import changes
 
-        lines = changes(self.options, options)
         try:
             security = self._secured(options)
+            lines = changes(self.options, options)
             if self._leafnodes is not None:
                 self._leafnodes.check(options)
             if self._routes is not None and options.cluster is not None:

@@ -96,7 +96,7 @@ class Profile:
     checks_source_filter_early: bool
     """The server rejects an invalid ``filter_subject`` of a source with 10145, also in an update (STR-SRC-002)."""
     strict_jwts: bool
-    """The server refuses outdated, deleted and untrusted account JWTs, and an expired operator JWT (CFG-TOP-008)."""
+    """The server refuses outdated, deleted and untrusted account JWTs, and an expired operator (PRO-AUT-019, -020)."""
 
     def refuses_api_level(self, demanded: bytes) -> bool:
         """Return whether this release rejects a request that requires the API level ``demanded`` (STR-API-011)."""

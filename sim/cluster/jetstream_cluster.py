@@ -14,6 +14,7 @@ from functools import partial
 from hashlib import sha256
 from typing import Final, assert_never, final
 
+from refjs.account.external_services import ExternalServices
 from refjs.broker.broker import Broker
 from refjs.cluster import codec
 from refjs.cluster.events import (
@@ -55,7 +56,8 @@ from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND, SECOND, Nanos, ServerId
 from sim.checkers.online.leaks import check_leaks
 from sim.checkers.online.replica_audit import Auditor, Store
-from sim.cluster import final_state
+from sim.clients.tenants import Tenants
+from sim.cluster import final_state, realm
 from sim.cluster.configuration import Configuration
 from sim.cluster.console import Console
 from sim.cluster.deployment import Port, Served
@@ -115,6 +117,7 @@ class _Machine(Machine[NodeEvent]):
         self._cluster = cluster
         self._server = server
         self._rng = rng
+        self._resolver: realm.ResolverDirectory | None = None
         self._leads: dict[str, int] = {}
         self._turned = 0
         """The Raft observer's count of leadership changes when this node's leadership was last checked."""
@@ -161,7 +164,14 @@ class _Machine(Machine[NodeEvent]):
         self.port.without_power = False
         self._cluster.greet(self._server.name)
         disk, keys = self._server.disk, self.configuration.keys
-        self.node = Node(options, cluster, disk=disk, now=now, seed=self._rng.next64(), keys=keys)
+        crypto, outside = None, None
+        if self._cluster.tenants is not None:
+            if self._resolver is None or not disk.list(""):  # A wiped disk also loses the account JWTs.
+                self._resolver = realm.ResolverDirectory()
+            options.security = realm.security()
+            crypto, outside = realm.HashSignatures(), ExternalServices(self._resolver)
+        seed = self._rng.next64()
+        self.node = Node(options, cluster, disk=disk, now=now, seed=seed, keys=keys, crypto=crypto, outside=outside)
 
     def step(self, event: NodeEvent, now: Nanos) -> None:
         assert self.node is not None
@@ -436,13 +446,15 @@ class JetStreamCluster(Served):
         compact_every: int = 500,
         quicker: int = 1,
         as_served: bool = False,
+        changes_accounts_until: Nanos = 0,
     ) -> None:
         """Build the cluster. Each Raft log is compacted into a snapshot after ``compact_every`` entries.
 
         ``profile`` selects the server release to emulate, and ``rules`` overrides that release's Raft rules. If
         ``setup`` names a release, that release takes precedence over both ``profile`` and ``rules``. The log recovery
         bugs of an emulated release affect only the metadata Raft group. Election timeouts and heartbeat intervals are
-        divided by the factor ``quicker``.
+        divided by the factor ``quicker``. If ``changes_accounts_until`` is set, the servers run in operator mode, and
+        an operator changes accounts until that time.
         """
         super().__init__(world, network, history, setup, actions)
         self.quicker = setup.quicker or quicker
@@ -472,6 +484,9 @@ class JetStreamCluster(Served):
         self._account = AccountSettings()
         """The most recently configured account settings."""
         self._console = Console(self._app, self.connect)
+        self.tenants: Tenants | None = None
+        if changes_accounts_until:
+            self.tenants = Tenants(self._app, world.stream("tenants"), self.connect, changes_accounts_until)
         self._servers: dict[str, Server[NodeEvent]] = {}
         self._machines: dict[str, _Machine] = {}
         for name in setup.server_names:
@@ -481,6 +496,11 @@ class JetStreamCluster(Served):
     def hosts(self) -> Sequence[Server[NodeEvent]]:
         """All servers that have been added and not permanently removed."""
         return [server for name, server in self._servers.items() if name not in self._gone]
+
+    def start(self) -> None:
+        super().start()
+        if self.tenants is not None:
+            self.tenants.start()
 
     def leader(self) -> str | None:
         """Return the running leader of the first stream with the highest term, or ``None`` if there is no leader."""

@@ -465,6 +465,39 @@ class Reanswered(msgspec.Struct, frozen=True, tag="answered again", omit_default
 
 
 @final
+class AccountChangeSent(msgspec.Struct, frozen=True, tag="account change sent", omit_defaults=True):
+    """The operator began to send a change to an account. Only ``open`` lets the account's users connect."""
+
+    at: Nanos
+    number: int
+    account: str
+    change: Literal["open", "close", "revoke", "delete"]
+
+
+@final
+class AccountChanged(msgspec.Struct, frozen=True, tag="account changed", omit_defaults=True):
+    """A server confirmed the account change with this ``number``."""
+
+    at: Nanos
+    number: int
+    server: str
+
+
+@final
+class LoginTried(msgspec.Struct, frozen=True, tag="login tried", omit_defaults=True):
+    """A server answered a login, or a PING on an open connection, that was sent at ``since``.
+
+    ``error`` is the server's error message, or an empty string if the user could use the connection.
+    """
+
+    at: Nanos
+    since: Nanos
+    server: str
+    account: str
+    error: str = ""
+
+
+@final
 class Placed(msgspec.Struct, frozen=True, tag="placed", omit_defaults=True):
     """The servers that were assigned to host a stream."""
 
@@ -703,6 +736,9 @@ Record: TypeAlias = (
     | ConsumerInfoSeen
     | VectorPlayed
     | Reanswered
+    | AccountChangeSent
+    | AccountChanged
+    | LoginTried
     | Quieted
     | Observed
     | Copies

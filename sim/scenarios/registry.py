@@ -36,6 +36,7 @@ from sim.scenarios.machines import (
 )
 from sim.scenarios.maintenance import maintenance, replacement
 from sim.scenarios.mixed_workload import mixed_workload
+from sim.scenarios.operator_mode import operator_mode
 from sim.scenarios.power_cuts import power_cuts, standalone
 from sim.scenarios.raft_group import raft_fuzz, raft_group, raft_steps
 from sim.scenarios.retention import retention
@@ -61,6 +62,7 @@ _ALL: Final = (
     retention(),
     concurrent_writes(),
     mixed_workload(),
+    operator_mode(),
     maintenance(),
     replacement(),
     chaos(),

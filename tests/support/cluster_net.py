@@ -12,6 +12,7 @@ from heapq import heappop, heappush
 from typing import Any, Final, Protocol, assert_never
 
 from refjs.account.config import SecurityConfig
+from refjs.account.external_services import ExternalServices
 from refjs.cluster.events import NodeEffect, NodeEvent, PeerFound, PeerLost, PeerReceived, SendPeer
 from refjs.cluster.group import Group
 from refjs.cluster.logs import META
@@ -33,6 +34,7 @@ from refjs.engine.events import (
 from refjs.engine.options import BrokerOptions
 from refjs.raft.config import RaftRules
 from refjs.raft.state import Role
+from refjs.server.machine.crypto import LibraryCrypto
 from refjs.storage.cipher import Keyring, NoKeys
 from refjs.storage.disk import Disk
 from refjs.storage.memory import MemoryDisk
@@ -181,11 +183,14 @@ class ClusterNet:
         keys: Keyring | None = None,
         joins: bool = False,
         in_parts: bool = False,
+        outside: Callable[[str], ExternalServices] | None = None,
     ) -> None:
         """Start ``size`` servers; with ``haste`` they look for a new leader so many times sooner than they would.
 
         Those that join wait to be told with whom they found a cluster, or to be taken in.
         """
+        self._outside = outside
+        """Returns the JWT store and the keys of a starting server. With it, servers also verify signatures."""
         self._joins = joins
         self._newcomers: list[str] = []
         self._in_parts = in_parts
@@ -241,7 +246,11 @@ class ClusterNet:
             retain_entries=self._retain_entries,
         )
         disk = self.failing.get(name, self.disks[name])
-        node = Node(options, cluster, disk=disk, now=self.now, seed=self._rng.next64(), keys=self.keys)
+        crypto, outside = (None, None) if self._outside is None else (LibraryCrypto(), self._outside(name))
+        seed = self._rng.next64()
+        node = Node(
+            options, cluster, disk=disk, now=self.now, seed=seed, keys=self.keys, crypto=crypto, outside=outside
+        )
         self.nodes[name] = node
         self.step(name, DeadlineReached())
         for other in list(self.nodes):

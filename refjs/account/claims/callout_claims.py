@@ -13,6 +13,7 @@ from refjs.account.connection_kind import TlsState
 from refjs.lazy_dataclass import dataclass
 from refjs.types.json_members import Members, array
 from refjs.types.json_text import string_array
+from refjs.types.quoting import go_quote
 
 AUDIENCE: Final = "nats-authorization-request"
 _PEM_LINE: Final = 64
@@ -108,10 +109,11 @@ class Response:
     issuer_account: str
 
 
-def read_response(token: str, verify: Verify) -> Response:
+def read_response(token: str, verify: Verify, *, is_strict: bool = False) -> Response:
     """Parse the auth service's response.
 
-    If the response is invalid, raise ``ClaimsError`` with the message that nats-server would log.
+    If the response is invalid, raise ``ClaimsError`` with the message that nats-server would log. ``is_strict``
+    selects the messages of 2.15.4.
     """
     try:
         claims = read_token(token, verify)
@@ -122,17 +124,18 @@ def read_response(token: str, verify: Verify) -> Response:
         raise ClaimsError("Not an authorization response claim")
     body = claims.body
     response = Response(claims, body.text("jwt"), body.text("error"), body.text("issuer_account"))
-    fault = _fault(response)
+    fault = _fault(response, is_strict=is_strict)
     if fault:
         raise ClaimsError(f"Authorization response had validation errors: {fault}")
     return response
 
 
-def _fault(response: Response) -> str:
+def _fault(response: Response, *, is_strict: bool) -> str:
     if not is_public(response.claims.subject, Role.USER):
         return "Subject must be a user public key"
     if not is_public(response.claims.audience, Role.SERVER):
-        return "Audience must be a server public key"
+        named = f"Audience {go_quote(response.claims.audience)} must be a server ID"
+        return named if is_strict else "Audience must be a server public key"
     if not response.error and not response.token:
         return "Error or Jwt is required"
     return "Only Error or Jwt can be set" if response.error and response.token else ""

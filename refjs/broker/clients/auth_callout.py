@@ -172,7 +172,7 @@ class Callout(Worker):
             reason = "nkeys: could not decrypt input" if len(body) > _BOX_MIN else "nkeys: encrypted input is not valid"
             raise ClaimsError(f'Error decrypting auth callout response on account "{name}": {reason}')
         verify = self._engine.crypto.signature_matches
-        response = read_response(opened.decode("utf-8", "replace"), verify)
+        response = read_response(opened.decode("utf-8", "replace"), verify, is_strict=self._engine.profile.strict_jwts)
         allowed = self._engine.options.security.allowed_algorithms
         check_algorithm(response.claims, allowed)
         if response.claims.subject != question.user_nkey:

@@ -17,7 +17,6 @@ from refjs.account.claims.trust import out_of_force
 from refjs.account.config import GLOBAL, CalloutConfig, Permissions
 from refjs.broker.clients.claim_lookups import ClaimLookups
 from refjs.broker.clients.claimed_accounts import MISSING, ClaimedAccounts, has_expired_operator
-from refjs.engine.accounts import Accounts
 from refjs.engine.engine import Engine
 from refjs.lazy_dataclass import dataclass
 
@@ -71,7 +70,8 @@ class ConfiguredAuthority(CalloutAuthority):
     The audience field of each user JWT names the account that the user joins.
     """
 
-    def __init__(self, config: CalloutConfig, accounts: Accounts) -> None:
+    def __init__(self, config: CalloutConfig, engine: Engine) -> None:
+        accounts = engine.accounts
         account = accounts.get(config.account or GLOBAL)
         if account is None:
             raise ClaimsError(f'auth callout account "{config.account}" is not defined')
@@ -79,6 +79,7 @@ class ConfiguredAuthority(CalloutAuthority):
         self.issuer = config.issuer
         self.xkey = config.xkey
         self._accounts = accounts
+        self._is_strict = engine.profile.strict_jwts
 
     def may_sign(self, key: str) -> bool:
         return key == self.issuer
@@ -88,6 +89,8 @@ class ConfiguredAuthority(CalloutAuthority):
 
     def assign(self, user: UserClaims) -> UserAssignment:
         name, wanted, got = self.account.name, user.claims.audience, user.claims.issuer
+        if got != self.issuer and self._is_strict:
+            raise ClaimsError("Jwt: unknown issuer: jwt: issuer public key required")
         if got != self.issuer:
             raise ClaimsError(
                 f'Wrong issuer for auth callout response on account "{name}", expected "{self.issuer}" got "{got}"'

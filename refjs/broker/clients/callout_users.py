@@ -10,8 +10,8 @@ from refjs.broker.clients.auth_callout import Callout
 from refjs.broker.clients.authenticator import Authenticator
 from refjs.broker.clients.callout_authority import ConfiguredAuthority
 from refjs.broker.clients.static_users import StaticUsers
-from refjs.engine.accounts import Accounts
 from refjs.engine.connection import Connection
+from refjs.engine.engine import Engine
 from refjs.wire.connect import ConnectOptions
 
 
@@ -24,14 +24,14 @@ class CalloutUsers(Authenticator):
     their account is not in that list [observed 2.15.1].
     """
 
-    def __init__(self, known: StaticUsers, config: CalloutConfig, callout: Callout, accounts: Accounts) -> None:
+    def __init__(self, known: StaticUsers, config: CalloutConfig, callout: Callout, engine: Engine) -> None:
         self.required = self.announced = True
         self.nonce = known.nonce
         self._known = known
         self._exempt = frozenset(config.auth_users)
         self._delegated = config.allowed_accounts
         self._callout = callout
-        self._callout_authority = ConfiguredAuthority(config, accounts)
+        self._callout_authority = ConfiguredAuthority(config, engine)
 
     def anonymous(self) -> bool:
         return False

@@ -38,8 +38,7 @@ class ClaimUpdates:
             if admitted is None or connection.closing:
                 continue
             self._engine.router.dirty.append(connection)
-            self._check_user(connection, admitted, before, claims)
-            if connection.closing:
+            if _closes(connection, admitted, before, claims):
                 continue
             is_changed = has_new_defaults and admitted.has_default_permissions
             if connection.kind not in LEAF_KINDS:
@@ -62,20 +61,20 @@ class ClaimUpdates:
                     self._engine.log_client_error(connection, "authentication error")
                     connection.fail(VIOLATION)
 
-    def _check_user(
-        self, connection: Connection, admitted: Admitted, before: AccountClaims, claims: AccountClaims
-    ) -> None:
-        """Close a connection if its user was revoked, or if the key that signed the user JWT was removed or changed."""
-        user = admitted.claims
-        if user is None:
-            return
-        signer = user.claims.issuer
-        if claims.revokes(user.claims.subject, user.claims.issued_at):
-            connection.fail(_REVOKED)
-        elif not claims.may_sign(signer) or before.signing_keys.get(signer) != claims.signing_keys.get(signer):
-            connection.closing = "Authentication Failure"
-        elif claims.limits.disallow_bearer and admitted.is_bearer:
-            connection.fail(VIOLATION)
+
+def _closes(connection: Connection, admitted: Admitted, before: AccountClaims, claims: AccountClaims) -> bool:
+    """Close a connection if the new claims no longer accept its user JWT. Return whether it was closed."""
+    user = admitted.claims
+    if user is None:
+        return False
+    signer = user.claims.issuer
+    if claims.revokes(user.claims.subject, user.claims.issued_at):
+        connection.fail(_REVOKED)
+    elif not claims.may_sign(signer) or before.signing_keys.get(signer) != claims.signing_keys.get(signer):
+        connection.closing = "Authentication Failure"
+    elif claims.limits.disallow_bearer and admitted.is_bearer:
+        connection.fail(VIOLATION)
+    return bool(connection.closing)
 
 
 def _with_defaults(admitted: Admitted, claims: AccountClaims) -> Admitted:

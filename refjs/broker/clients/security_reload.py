@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import Final, final
 
 from refjs.account.account import Account
+from refjs.account.claims.jwt import is_algorithm_allowed
 from refjs.account.config import SecurityConfig
 from refjs.account.verdict import Admitted, LoginRefused, Undecided
 from refjs.broker.clients.connection_limit import close_too_many
@@ -39,12 +40,12 @@ class SecurityReload:
         self._limited: dict[str, Account] = {}
         """The accounts whose limits have changed."""
         self._keeps_guests = True
-        """Whether the settings that the auth callout service bases its decisions on are unchanged."""
+        """Whether the server's tags, on which the auth callout service may base its decisions, are unchanged."""
 
     def apply(self, security: SecurityConfig) -> None:
         """Apply ``security``, and remove the accounts that the new configuration does not define."""
         engine = self._engine
-        self._keeps_guests = _callout_inputs(engine.options.security) == _callout_inputs(security)
+        self._keeps_guests = engine.options.security.server_tags == security.server_tags
         self._put_accounts(security)
         self._users.reload(security)
         self._reload_websockets(security)
@@ -103,7 +104,7 @@ class SecurityReload:
             else:
                 self._logins.cancel_auth_timeout(connection)
         elif admitted.by_callout:
-            self._keep_guest(connection, admitted.account)
+            self._keep_guest(connection, admitted)
         elif admitted.user and self._users.account_of(admitted.user) != admitted.account:
             connection.closing = _REVOKED
         else:
@@ -115,19 +116,16 @@ class SecurityReload:
             else:
                 self._logins.refuse_unauthenticated(connection)
 
-    def _keep_guest(self, connection: Connection, account: str) -> None:
+    def _keep_guest(self, connection: Connection, admitted: Admitted) -> None:
         """Close a connection that was accepted by auth callout if the reload invalidates its login (CFG-RLD-005).
 
-        The connection stays open only if its account still exists, and if the configured users' credentials, the
-        server's tags and the allowed algorithms are unchanged.
+        The connection stays open only if its account still exists, its JWT's algorithm is still allowed, and
+        the configured users' credentials and the server's tags are unchanged.
         """
-        is_kept = account in self._kept and self._users.same_logins and self._keeps_guests
-        if not is_kept:
+        user, allowed = admitted.claims, self._engine.options.security.allowed_algorithms
+        is_kept = admitted.account in self._kept and self._users.same_logins and self._keeps_guests
+        if not is_kept or (user is not None and not is_algorithm_allowed(user.claims, allowed)):
             connection.closing = _REVOKED
 
     def _decide(self, connection: Connection) -> Admitted | LoginRefused | Undecided:
         return resolved(self._users.decide(connection, connection.options), self._engine.crypto)
-
-
-def _callout_inputs(security: SecurityConfig) -> tuple[tuple[str, ...], tuple[str, ...]]:
-    return security.server_tags, security.allowed_algorithms

@@ -12,7 +12,6 @@ from refjs.account.subscription import Subscription
 from refjs.broker.imports.service_latency import Responder, responder_of
 from refjs.broker.imports.service_replies import ServiceReplies
 from refjs.cluster.accounts.notes import RESPONDER, NoteReceiver, Notes
-from refjs.engine.accounts import AccountWatcher
 from refjs.engine.connection import Connection
 from refjs.engine.engine import Engine
 from refjs.storage.codec import Reader, Writer
@@ -23,7 +22,7 @@ _TRACKED_REPLIES: Final = b"_R_.*.*.*.T"
 
 
 @final
-class RemoteResponders(NoteReceiver, AccountWatcher):
+class RemoteResponders(NoteReceiver):
     """Watches the replies of the services whose latency is tracked."""
 
     def __init__(self, notes: Notes, engine: Engine, replies: ServiceReplies) -> None:
@@ -33,6 +32,7 @@ class RemoteResponders(NoteReceiver, AccountWatcher):
         self._watched: set[str] = set()
 
     def account_added(self, account: Account) -> None:
+        """Watch the account's replies if it tracks the latency of a service."""
         exports = account.config.service_exports
         if account.name not in self._watched and any(each.latency is not None for each in exports):
             self._watched.add(account.name)
@@ -40,6 +40,7 @@ class RemoteResponders(NoteReceiver, AccountWatcher):
             account.subscribe(watch)
 
     def account_changed(self, account: Account) -> None:
+        """Start to watch the account's replies if it has gained such a service."""
         self.account_added(account)
 
     def account_removed(self, account: Account) -> None:

@@ -13,7 +13,6 @@ from refjs.account.account import Account
 from refjs.account.config import NO_LIMIT
 from refjs.broker.clients.connection_limit import close_excess
 from refjs.cluster.accounts.notes import USAGE, NoteReceiver, Notes
-from refjs.engine.accounts import AccountWatcher
 from refjs.engine.connection import Connection
 from refjs.lazy_dataclass import dataclass
 from refjs.storage.codec import Reader, Writer
@@ -51,7 +50,7 @@ _EMPTY: Final = _Report()
 
 
 @final
-class ClusterUsage(NoteReceiver, AccountWatcher):
+class ClusterUsage(NoteReceiver):
     """Reports this server's usage, keeps ``Account.remote`` current, and closes connections above a limit."""
 
     def __init__(self, notes: Notes, broker: Broker) -> None:
@@ -73,13 +72,16 @@ class ClusterUsage(NoteReceiver, AccountWatcher):
             self.changed[account.name] = account
 
     def account_added(self, account: Account) -> None:
+        """Apply the reports that arrived before the account was loaded."""
         self._sum_up(account.name)
 
     def account_changed(self, account: Account) -> None:
+        """Report and enforce the account's limits, which may have changed."""
         self.connections_changed(account)
         self._enforce(account.name)
 
     def account_removed(self, account: Account) -> None:
+        """Report that the account no longer uses anything on this server."""
         self.changed[account.name] = account
 
     def tick(self) -> None:

@@ -54,7 +54,7 @@ class LeafNodes:
         names = {GLOBAL, *(account.name for account in server.security.accounts)}
         for remote in (server.leafnodes or LeafConfig()).remotes:
             leafnode_remote.Urls(remote)
-            if remote.account and remote.account not in names:
+            if remote.account and remote.account not in names and not server.resolver.in_use:
                 raise StartError(f'cannot find local account "{remote.account}" specified in leafnode remote')
 
     def options(self) -> LeafOptions:

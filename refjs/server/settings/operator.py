@@ -46,13 +46,13 @@ def operator_mode(block: Block) -> ResolverConfig:
 
 def allowed_algorithms(block: Block) -> tuple[str, ...]:
     """Parse ``allowed_algorithms`` (PRO-AUT-022). The result has the names in nats-server's spelling."""
-    location = block.last_location_of("allowed_algorithms")
-    names = block.texts("allowed_algorithms", of="allowed_algorithms")
-    if names is None:
+    value = block.take("allowed_algorithms")
+    if value is None:
         return ()
+    location, names = value.location, block.texts_in(value, of="allowed_algorithms")
     found = [name if name == _POST_QUANTUM else name.lower() for name in names]
     unknown = [name for name, known in zip(names, found, strict=True) if known not in (*ALGORITHMS, _POST_QUANTUM)]
-    if not names:
+    if value.content == []:
         block.notes.add(location, "allowed_algorithms cannot be empty")
     elif unknown:
         block.notes.add(location, f"unsupported algorithm {go_quote(unknown[0])} in allowed_algorithms")

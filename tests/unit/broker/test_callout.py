@@ -175,7 +175,7 @@ REFUSALS: dict[str, tuple[Callable[[Body], bytes], str]] = {
     ),
     "audience": (
         lambda r: response(r, aud="x", jwt=user_of(r)),
-        "Authorization response had validation errors: Audience must be a server public key",
+        'Authorization response had validation errors: Audience "x" must be a server ID',
     ),
     "other server": (
         lambda r: response(r, aud=ServerKeys().public, jwt=user_of(r)),
@@ -186,7 +186,7 @@ REFUSALS: dict[str, tuple[Callable[[Body], bytes], str]] = {
         "Auth callout violation: auth callout response is not for expected user",
     ),
     "signer": (lambda r: response(r, account_key(), jwt=user_of(r)), "Auth callout signing key is unknown"),
-    "user signer": (lambda r: response(r, jwt=user_of(r, account_key())), "Wrong issuer for auth callout response"),
+    "user signer": (lambda r: response(r, jwt=user_of(r, account_key())), "Jwt: unknown issuer"),
     "user subject": (lambda r: response(r, jwt=user_of(r, sub=user_key().public)), "Expected authorized user of "),
     "expired": (
         lambda r: response(r, jwt=user_of(r, exp=5)),

@@ -72,3 +72,20 @@ def test_a_lowered_limit_on_connections_closes_leaf_nodes_too() -> None:
 
     assert [effect.conn for effect in effects if isinstance(effect, CloseConnection)] == [client.conn, LEAF]
     assert LEAF not in server.broker.leafnodes.links
+
+
+@pytest.mark.req("PRO-AUT-015")
+def test_new_default_permissions_close_a_leaf_node() -> None:
+    """A leaf node that uses the account's default permissions must reconnect after they change, and only then."""
+    world, key = World(), user_key()
+    server = world.serve()
+    came(server, world.user(key), key)
+    claimed = server.broker.identities.claimed
+    assert claimed is not None
+    linked = []
+    for jwt in (world.token(name="renamed"), world.token(default_permissions={"pub": {"deny": ["x"]}})):
+        assert claimed.update(world.account.public, jwt) == ""
+        server.broker.step(LeafReceived(LEAF, [Pong()]), server.now)
+        linked.append(LEAF in server.broker.leafnodes.links)
+
+    assert linked == [True, False]

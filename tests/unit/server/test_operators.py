@@ -12,6 +12,7 @@ import pytest
 from refjs.account.claims.nkey import Role, is_public
 from refjs.account.config import AccountConfig, CalloutConfig, SecurityConfig, UserConfig
 from refjs.server.claim_files import FULL, ClaimFiles
+from refjs.server.conf.values import ConfigError
 from refjs.server.identity import ServerKeys
 from refjs.server.listen import StartError
 from refjs.server.log.logs import Log
@@ -19,6 +20,7 @@ from refjs.server.machine.crypto import LibraryCrypto
 from refjs.server.machine.zones import KnownZones
 from refjs.server.operators import claim_store, trusting
 from refjs.server.options import ResolverConfig, ResolverKind, ServerOptions
+from refjs.server.settings.top import read_config
 from refjs.testing.identities import account_key, account_token, operator_key, operator_token, user_key, user_token
 from refjs.types.units import HOUR, SECOND
 from tests.unit.types.saved_files import ways_to_save
@@ -161,3 +163,29 @@ def test_zones_follow_their_calendar() -> None:
     assert [zones.offset("Europe/Berlin", now) for now in (winter, summer)] == [3600, 7200]
     assert [zones.offset(name, winter) for name in ("", "UTC")] == [0, 0]
     assert [zones.offset(name, winter) for name in ("No/Where", "../../etc/passwd", "America", "a\0b")] == [None] * 4
+
+
+@pytest.mark.req("PRO-AUT-019")
+def test_a_preloaded_jwt_replaces_only_an_older_one(tmp_path: Path) -> None:
+    """At startup, a preloaded JWT replaces an older stored JWT. It replaces neither a newer one nor a deletion."""
+    account = account_key()
+    jwts = [account_token(account, OPERATOR, claims={"iat": second}) for second in (1, 2, 3)]
+
+    def start(jwt: str) -> ClaimFiles:
+        return files(tmp_path, preload=((account.public, jwt),), allow_delete=True)
+
+    assert [start(jwts[index]).load(account.public) for index in (0, 1, 0)] == [jwts[0], jwts[1], jwts[1]]
+    assert start(jwts[1]).delete(account.public) == ""
+    assert [start(jwts[index]).load(account.public) for index in (1, 2)] == ["", jwts[2]]
+
+
+@pytest.mark.req("PRO-AUT-022")
+def test_post_quantum_algorithms_are_not_supported(tmp_path: Path) -> None:
+    """A list with only ML-DSA-44 stops the server, and a longer list reports that algorithm as unsupported."""
+    path = tmp_path / "server.conf"
+    path.write_text("allowed_algorithms: [ML-DSA-44]\n")
+    with pytest.raises(ConfigError, match="add ed25519-nkey to allowed_algorithms"):
+        read_config(str(path))
+
+    path.write_text("allowed_algorithms: [ML-DSA-44, ed25519-nkey]\n")
+    assert "ML-DSA-44" in str(read_config(str(path)).not_served)

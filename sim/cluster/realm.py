@@ -1,0 +1,117 @@
+"""Operator mode for simulated servers: an operator, its accounts and users, and each server's resolver directory.
+
+Signatures are hashes of the public key and the message. They are fast and need no library, but anyone can forge them.
+"""
+
+from __future__ import annotations
+
+import json
+from hashlib import sha256, sha512
+from typing import Final, final
+
+from refjs.account.claims.jwt import write_token
+from refjs.account.claims.nkey import Role, decode_public, encode_public
+from refjs.account.config import SecurityConfig, TrustConfig
+from refjs.account.external_services import LOOKUP_TIMEOUT
+from refjs.types.units import MINUTE, SECOND, Nanos
+from sim.world.clock import EPOCH_NS
+
+_UNLIMITED: Final = dict.fromkeys(("subs", "data", "payload", "imports", "exports", "conn", "leaf"), -1)
+_JETSTREAM: Final = dict.fromkeys(("mem_storage", "disk_storage", "streams", "consumer"), -1)
+
+
+def _key(role: Role, name: str) -> str:
+    return encode_public(role, sha256(name.encode()).digest())
+
+
+def _token(kind: str, subject: str, issuer: str, at: Nanos, body: dict[str, object]) -> str:
+    claims = {"iat": (EPOCH_NS + at) // SECOND, "iss": issuer, "sub": subject}
+    payload = json.dumps({**claims, "nats": {**body, "type": kind, "version": 2}}).encode()
+    return write_token(payload, lambda message: sha512(decode_public(issuer)[1] + message).digest())
+
+
+_OPERATOR: Final = _key(Role.OPERATOR, "operator")
+SYSTEM: Final = "system"
+_APPLICATION: Final = "application"
+"""The account of the workload's clients. They present no JWT, so the server uses its default sentinel."""
+
+
+def account_jwt(account: str, at: Nanos, *, connections: int = -1, revokes: bool = False) -> str:
+    """Return the JWT of an account, issued at the simulated time ``at``. With ``revokes``, all users are revoked."""
+    limits = {**_UNLIMITED, **_JETSTREAM, "conn": connections}
+    revocations = {"*": (EPOCH_NS + at) // SECOND} if revokes else {}
+    return _token("account", _key(Role.ACCOUNT, account), _OPERATOR, at, {"limits": limits, "revocations": revocations})
+
+
+def deletion_jwt(account: str, at: Nanos) -> str:
+    """Return the operator's request to delete an account, issued at the simulated time ``at``."""
+    return _token("generic", _OPERATOR, _OPERATOR, at, {"accounts": [_key(Role.ACCOUNT, account)]})
+
+
+def user_jwt(account: str) -> str:
+    """Return the bearer token of the account's only user."""
+    body: dict[str, object] = {"subs": -1, "data": -1, "payload": -1, "bearer_token": True}
+    return _token("user", _key(Role.USER, account), _key(Role.ACCOUNT, account), 0, body)
+
+
+def security() -> SecurityConfig:
+    """Return the security configuration of a server that trusts the operator."""
+    trust = TrustConfig(trusted_keys=(_OPERATOR,), default_sentinel=user_jwt(_APPLICATION))
+    return SecurityConfig(trust=trust, system_account=_key(Role.ACCOUNT, SYSTEM))
+
+
+@final
+class HashSignatures:
+    """A ``Crypto`` that verifies the signatures of this module's JWTs."""
+
+    def password_matches(self, digest: bytes, password: bytes) -> bool:
+        """Return False, because operator mode has no passwords."""
+        return False
+
+    def signature_matches(self, key: bytes, message: bytes, signature: bytes) -> bool:
+        """Return whether ``signature`` is the hash of the key and the message."""
+        return signature == sha512(key + message).digest()
+
+    def random(self, size: int) -> bytes:
+        """Return no bytes, so that the server uses its seeded generator."""
+        return b""
+
+
+@final
+class ResolverDirectory:
+    """The ``ClaimStore`` of a full resolver with soft deletion. Writes are durable, as a real server's are."""
+
+    def __init__(self) -> None:
+        self.writable = self.complete = self.deletes = True
+        self.interval = MINUTE
+        self.timeout = LOOKUP_TIMEOUT
+        self._tokens = {_key(Role.ACCOUNT, name): account_jwt(name, 0) for name in (SYSTEM, _APPLICATION)}
+        self._deletions: dict[str, str] = {}
+
+    def load(self, account: str) -> str:
+        """Return an account's JWT, or an empty string."""
+        return self._tokens.get(account, "")
+
+    def save(self, account: str, token: str) -> str:
+        """Store an account's JWT."""
+        self._tokens[account] = token
+        return ""
+
+    def delete(self, account: str, request: str = "") -> str:
+        """Replace an account's JWT with the record of its deletion."""
+        token = self._tokens.pop(account, "")
+        if request or token:
+            self._deletions[account] = request or token
+        return ""
+
+    def deletion(self, account: str) -> str:
+        """Return the record of an account's deletion, or an empty string."""
+        return self._deletions.get(account, "")
+
+    def deleted(self) -> list[str]:
+        """Return the accounts that have a record of a deletion."""
+        return sorted(self._deletions)
+
+    def accounts(self) -> list[str]:
+        """Return the accounts that have a JWT."""
+        return sorted(self._tokens)

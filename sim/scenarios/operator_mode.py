@@ -1,0 +1,41 @@
+"""The scenario in which an operator changes and deletes accounts while servers are down or partitioned."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+from refjs.types.rng import Rng
+from refjs.types.units import MILLISECOND
+from sim.checkers.account_changes import account_changes
+from sim.cluster.jetstream_cluster import JetStreamCluster
+from sim.faults import Fault, Kill, Partition, PowerFailure
+from sim.plans.plan import Plan
+from sim.scenarios.scenario import Scenario
+from sim.world.setup import Setup
+
+_FIRST_MS: Final = 12_000
+_HEAL_MS: Final = 40_000
+_END_MS: Final = 70_000
+
+
+def operator_mode() -> Scenario:
+    """Return the scenario that runs the usual workload in operator mode, with a full resolver on each server."""
+    question = "Accounts are closed and deleted while servers are down or isolated. Does every server catch up?"
+    deploy = partial(JetStreamCluster, changes_accounts_until=_HEAL_MS * MILLISECOND)
+    return Scenario("operator_mode", question, deploy, _plan, checkers=(account_changes,))
+
+
+def _plan(rng: Rng, servers: tuple[str, ...]) -> Plan:
+    faults: list[Fault] = []
+    at = _FIRST_MS
+    while at < _HEAL_MS:
+        lasting, server = rng.between(1_000, 16_000), servers[rng.below(len(servers))]
+        kinds: tuple[Fault, ...] = (
+            Kill(at, lasting, server),
+            PowerFailure(at, lasting, (server,)),
+            Partition(at, lasting, (server,), hears=rng.below(3) == 0),
+        )
+        faults.append(kinds[rng.below(len(kinds))])
+        at += rng.between(3_000, 10_000)
+    return Plan(_HEAL_MS, _END_MS, tuple(faults), setup=Setup(routes_end=rng.below(2) == 0))

@@ -1,0 +1,1 @@
+"""Tests of the account state that the servers of a cluster share."""
