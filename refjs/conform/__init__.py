@@ -19,6 +19,7 @@ if TYPE_CHECKING:
     from refjs.conform.check_server import run_vectors
     from refjs.conform.link import TargetError
     from refjs.conform.owned.server import OwnedServer
+    from refjs.conform.reproduction import reproduce
     from refjs.conform.run import Outcome, Report, Verdict
     from refjs.conform.vector import VectorError
 else:
@@ -31,9 +32,10 @@ else:
             "refjs.conform.check_server": ("run_vectors",),
             "refjs.conform.link": ("TargetError",),
             "refjs.conform.owned.server": ("OwnedServer",),
+            "refjs.conform.reproduction": ("reproduce",),
             "refjs.conform.run": ("Outcome", "Report", "Verdict"),
             "refjs.conform.vector": ("VectorError",),
         },
     )
 
-__all__ = ["Outcome", "OwnedServer", "Report", "TargetError", "VectorError", "Verdict", "run_vectors"]
+__all__ = ["Outcome", "OwnedServer", "Report", "TargetError", "VectorError", "Verdict", "reproduce", "run_vectors"]

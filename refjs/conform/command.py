@@ -1,7 +1,8 @@
 """The ``refjs conform`` command, which tests a server, validates vector files and compares several servers.
 
 The exit code is 0 if every test vector passed or is listed in the baseline of accepted failures, and 1 if any other
-vector failed. The exit code is 2 for a usage error or an invalid vector file, and 3 if the server is unreachable.
+vector failed. The exit code is 2 for a usage error or an invalid vector file, 3 if the server is unreachable,
+and 5 after an internal error.
 """
 
 from __future__ import annotations
@@ -21,16 +22,18 @@ from refjs.conform.check_server import IN_PROCESS, check_server, reached, survey
 from refjs.conform.flags import URL_HELP, add_shared_flags, target_of
 from refjs.conform.hunting import command as hunting_command
 from refjs.conform.hunting import trace_command
+from refjs.conform.internal_error import INTERNAL_ERROR, InternalError, recorded
 from refjs.conform.levels import level_of_vector
 from refjs.conform.limits import MAX_JOBS, whole_number
 from refjs.conform.link import TargetError
-from refjs.conform.redaction import Secrets, public_target, public_url, public_words
+from refjs.conform.redaction import Secrets, public_url, public_words
 from refjs.conform.releases import named
 from refjs.conform.report import counted
-from refjs.conform.reports import baseline, generated
+from refjs.conform.reports import baseline, failures, generated
 from refjs.conform.reports.as_vector import id_of
 from refjs.conform.reports.baseline import BaselineError
 from refjs.conform.reports.output import add_report_flags, write_reports
+from refjs.conform.reports.results import Results
 from refjs.conform.run import LOST, Report, Verdict, probe
 from refjs.conform.selection import Selection
 from refjs.conform.survey import Survey
@@ -56,6 +59,7 @@ exit codes:
   1  a vector failed
   2  usage error, or an invalid vector file
   3  the target is unreachable or is not a NATS server
+  5  refjs had an internal error; the reports hold the results so far
 """
 _RUN_EXAMPLES: Final = """
 examples:
@@ -182,6 +186,12 @@ def run(args: argparse.Namespace) -> int:
         raise
     except OSError as error:  # An OSError can occur if, for example, the disk is full or too many files are open.
         return _print_error(f"{error.filename or 'System error'}: {error.strerror or error}.", WRONG_USAGE)
+    except Exception as error:  # noqa: BLE001 (exit code 1 would look like a failed vector)
+        failed = InternalError.of(f"running {args.conform_command}", error)
+        secrets = Secrets.of(getattr(args, "url", None) or getattr(args, "against", None), getattr(args, "start", None))
+        return _print_error(
+            secrets.redact(f"{failed} It occurred in {failed.stack.rpartition(' > ')[2]}."), INTERNAL_ERROR
+        )
 
 
 def _check_writable(path: Path | None) -> None:
@@ -227,9 +237,10 @@ def _run(args: argparse.Namespace, console: Console) -> int:
             )
         verdicts = survey.completed(verdicts, decided)
         progress.update(description="Grouping failures")
-        deviations = baseline.deviations_for(verdicts, by_id, excused)
-    target, secrets = public_target(args.url, args.start), Secrets.of(args.url, args.start)
-    code = write_reports(args, deviations, target=target, console=console, verdicts=verdicts, secrets=secrets)
+        results = Results(url=args.url, start=args.start, jobs=args.jobs, verdicts=verdicts)
+        with recorded(results.errors, "reading the failures"):
+            results.failures += failures.of_vectors(verdicts, by_id)
+    code = write_reports(args, results, console)
     if verdicts.lost:
         missed = counted(sum(each.reason == LOST for each in verdicts.outcomes), "vector")
         return _print_error(f"The server became unreachable, so {missed} did not run. {verdicts.lost}", UNREACHABLE)

@@ -3,58 +3,100 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
+from enum import StrEnum, unique
 from typing import final
 
 import msgspec
 
+from refjs.conform.imitation import Imitation
 from refjs.conform.matching import Json
+from refjs.conform.traces.compare import Mismatch
 from refjs.conform.traces.trace import Step, Trace
+from refjs.conform.vector import Vector
+
+
+@unique
+class Severity(StrEnum):
+    """How much a difference matters, from most to least."""
+
+    DATA = "data-loss"
+    CLIENTS = "breaks-clients"
+    APPLICATION = "may-matter"
+    IMITATION = "imitation"
 
 
 @final
 class Deviation(msgspec.Struct, frozen=True, kw_only=True):
-    """One distinct bug in a server, with the shortest test that reproduces it.
+    """A *failure*, which is one difference in one test, or a *finding*, which is a group of failures with one cause.
 
-    ``lane`` names the request or subscription whose messages differ, and ``place`` is the path of the differing value
-    within those messages. ``expected`` is the value that refjs sends, and ``came`` is the value that the tested server
-    sent. ``reference`` holds all messages that refjs sent for the request or subscription, and ``answer`` holds all
-    messages that the tested server sent for it.
+    A finding has the fields of its clearest failure, and lists all its failures in ``failures``.
 
-    If a test vector found the bug, ``vector`` is the vector's ID and ``step`` is the step that failed. For a bug that a
-    vector found, ``trace`` is None unless the vector was generated from a trace.
+    ``lane`` names the vector step, request or subscription whose messages differ, and ``place`` is the path of the
+    differing value within those messages. ``expected`` is the value that refjs sends, and ``came`` is the value that
+    the tested server sent. For a trace, ``reference`` and ``answer`` hold all messages that refjs and the tested server
+    sent to that request or subscription.
     """
 
+    id: str = ""
+    """The ID in reports and baselines. It depends only on the test and the kind of difference."""
     rules: Sequence[str]
-    """The IDs of the rules that the server may have violated, with the most likely rule first."""
+    """The IDs of the rules that the failed test checks, with the most relevant rule first."""
+    guessed: bool = False
+    """Whether ``rules`` came from a keyword search, because a random trace checks no particular rule."""
     title: str
-    """The title of the vector or test case that found the bug, or an empty string if a random trace found it."""
+    """The title of the vector or generated case, or an empty string for a random trace."""
+    severity: Severity = Severity.APPLICATION
+    imitation: Imitation | None = None
     trace: Trace | None = None
+    """The trace that failed, or from which the failed vector was generated."""
     vector: str = ""
+    """The ID of the failed vector."""
+    test: Vector | None = None
+    """The failed vector itself."""
+    mismatch: Mismatch | None = None
+    """The first difference that the comparison of a trace found."""
+    minimal: bool = False
+    """Whether the trace was shrunk, so that each of its settings is needed to show the difference."""
     step: Step | None = None
-    """The test step that got the wrong response.
-
-    The step must be set unless it can be looked up in ``trace`` by the name in ``lane``.
-    """
+    """The step that got the wrong response. If it is None, the step is looked up in ``trace`` by ``lane``."""
     earlier: Sequence[Step] = ()
-    """The steps of the failed test vector, which the report shows if the deviation has no trace."""
+    """The requests, subscriptions and restarts of the test, up to the point at which it failed."""
     lane: str = ""
     place: str = ""
-    also: Sequence[str] = ()
-    """The paths of any additional response fields that differ from the responses of refjs."""
     expected: Json = None
     came: Json = None
     reference: Sequence[Json] = ()
     answer: Sequence[Json] = ()
     explains: int = 1
-    """The number of tests that fail because of this deviation."""
+    """The number of tests that failed in this way."""
+    failures: Sequence[Deviation] = ()
+    evidence: str = ""
+    """The reason why a failure belongs to its finding."""
     releases: Sequence[str] = ()
-    """The nats-server releases that are known to have the same bug."""
+    """The nats-server releases that are known to fail the same vector."""
     missing: bool = False
     """Whether the server lacks the tested feature entirely."""
     fatal: bool = False
-    """Whether the test that reproduces this deviation crashes or hangs the server."""
+    """Whether the test crashes or hangs the server."""
+    log: str = ""
+    """The end of the server's output after a crash, if refjs started the server."""
     needs: str = ""
-    """The capability that the reproducing test needs: ``time``, ``restart``, ``cluster``, or an empty string for none.
-    """
+    """What the test needs besides requests: ``time``, ``restart``, ``cluster``, or an empty string for nothing."""
     seconds: float = 0.0
-    """The number of seconds from the start of the search until this deviation was found."""
+    """The number of seconds from the start of the hunt until the difference was found."""
+    excused: str | None = None
+    """The reason that the baseline gives, or None if the baseline does not cover the failure or the whole finding."""
+    reproduced: bool | None = None
+    """Whether the finding's reproduction showed the difference again, or None if it was not run."""
+
+    @property
+    def vectors(self) -> list[str]:
+        """The IDs of all failed vectors that belong to this finding."""
+        return list(dict.fromkeys(each.vector for each in self.failures or [self] if each.vector))
+
+    @property
+    def also(self) -> list[str]:
+        """The paths of the other values that differ in the same test."""
+        same = (each for each in self.failures if each.test is self.test and each.trace is self.trace)
+        paths = (each.place.partition("].")[2].removeprefix("json.") for each in same if each.place != self.place)
+        return [path for path in dict.fromkeys(paths) if path not in {"", "json"}]

@@ -14,7 +14,19 @@ from refjs.conform.corpus import NO_FEATURE, OTHER_RELEASE, STANDALONE
 from refjs.conform.levels import level_of_vector
 from refjs.conform.link import NOT_CHECKED
 from refjs.conform.owned.server_pool import NO_SETTING
-from refjs.conform.run import BLOCKED, BROKEN, LOST, NEEDS_LOGIN, NO_LEVEL, NO_LOGIN, NO_TIME, Outcome, Report, Verdict
+from refjs.conform.run import (
+    BLOCKED,
+    BROKEN,
+    IMITATION,
+    LOST,
+    NEEDS_LOGIN,
+    NO_LEVEL,
+    NO_LOGIN,
+    NO_TIME,
+    Outcome,
+    Report,
+    Verdict,
+)
 from refjs.conform.scorecard import Scorecard
 from refjs.terminal import printable
 from refjs.types.units import SECOND
@@ -72,14 +84,19 @@ def print_report(console: Console, report: Report, card: Scorecard, *, verbose: 
     if verbose:
         console.print(area_table(report))
         for each in report.outcomes:
-            if each.reason:
+            if each.reason and each.reason != IMITATION:
                 line = f"{each.verdict.value:9} {each.entry.vector.id:18} {each.entry.path}: {each.reason}"
                 console.print(printable(line), style="dim", soft_wrap=True)
-    skipped = Counter(_skip_label(each.reason) for each in report.outcomes if each.verdict is Verdict.SKIPPED)
+    skipped = skipped_by_reason(report)
     if skipped:
         reasons = ", ".join(f"{count:,} {label}" for label, count in skipped.most_common())
         hint = "" if verbose else " (--verbose lists them)"
         console.print(f"Skipped {counted(skipped.total(), 'vector')}: {reasons}{hint}.", style="dim", soft_wrap=True)
+
+
+def skipped_by_reason(report: Report) -> Counter[str]:
+    """Count the skipped vectors under labels such as ``needing --start``."""
+    return Counter(_skip_label(each.reason) for each in report.outcomes if each.verdict is Verdict.SKIPPED)
 
 
 def _skip_label(reason: str) -> str:

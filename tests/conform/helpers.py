@@ -2,13 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from copy import deepcopy
 from functools import cache
+from typing import Any
 
 from refjs.conform import corpus
 from refjs.conform.corpus import OTHER_RELEASE
+from refjs.conform.deviation import Deviation
 from refjs.conform.inprocess import in_process
+from refjs.conform.reports.failures import of_trace
 from refjs.conform.run import Report, Verdict, run
+from refjs.conform.traces.builder import Case
+from refjs.conform.traces.compare import compare
+from refjs.conform.traces.run import Finding, play_here
+from refjs.conform.traces.trace import Trace
 from tests.conform.foreign import Change, Disguised
 
 _built_in = cache(corpus.read)
@@ -18,6 +26,16 @@ def disguised(globs: Sequence[str], *changes: Change) -> Report:
     """Run the matching built-in vectors in virtual time, against refjs with ``changes`` applied to its traffic."""
     connect = in_process()
     return run("it", lambda: Disguised(connect(), *changes), corpus.choose(_built_in(), list(globs), []), salt="")
+
+
+def failure_of(trace: Trace, edit: Callable[[list[Any]], object], case: Case | None = None) -> Deviation:
+    """Return the first failure of a server that changes the messages of the trace's last lane with ``edit``."""
+    ours = play_here(trace)
+    theirs = deepcopy(ours)
+    edit(theirs[[*theirs][-1]])
+    mismatch = compare(ours, theirs, 0)
+    assert mismatch is not None
+    return of_trace(Finding(trace, mismatch, ours, theirs), case or Case("", "", (), trace))[0]
 
 
 def complaints(report: Report) -> list[str]:

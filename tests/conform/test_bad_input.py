@@ -134,13 +134,15 @@ def test_a_hunt_reports_neither_secrets_nor_control_characters(
     """A deviation is redacted and escaped both when it is found and in the final reports."""
 
     def find(hunt: Hunt, _seconds: float) -> None:
-        hunt.deviations.append(Deviation(rules=[], title="", lane="-ERR", came=f"{SECRET} {ODD}"))
-        hunt.report(hunt.deviations[0])
+        said = f"{SECRET} {ODD}"
+        hunt.results.failures.append(Deviation(rules=[], title="", lane="-ERR", came=said, answer=[said]))
+        hunt.report(hunt.results.failures[0])
 
     monkeypatch.setattr(Hunt, "run", find)
     assert main(["conform", "hunt", "--start", f"server --auth {SECRET} -p {{port}}", *_report_flags(tmp_path)]) == 1
     shown = capsys.readouterr().out
-    assert shown.count(f"got       [REDACTED] {SHOWN}") == 2
+    assert shown.count('protocol errors ["[REDACTED] ') == 2
+    assert f"got       [REDACTED] {SHOWN}" in shown
     assert _is_plain(shown)
     assert SECRET not in shown + _reports(tmp_path)
 

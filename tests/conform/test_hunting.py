@@ -9,6 +9,7 @@ import pytest
 
 from refjs.conform import corpus
 from refjs.conform.endpoint import endpoint_of
+from refjs.conform.families.needs import needed_level
 from refjs.conform.hunting.causes import Cause, Causes
 from refjs.conform.hunting.command import duration
 from refjs.conform.hunting.scheduler import Comparison, Scheduler
@@ -78,10 +79,16 @@ def test_each_cause_is_told_once_in_a_small_trace() -> None:
     causes = _hunt(profile("2.11.0"), 60)
     assert sum(cause.explains for cause in causes) > 2 * len(causes)
     assert max(len(cause.finding.trace.steps) for cause in causes) <= 5
-    shown = [(cause.trigger, cause.parts) for cause in causes]
+    shown = [(cause.symptom, cause.parts) for cause in causes]
     assert len(set(shown)) == len(shown)
-    # what a frequent difference hides is found behind it
-    assert len({symptom.request for cause in causes for symptom in cause.symptoms}) >= 3
+    assert len({cause.symptom.request for cause in causes}) >= 3  # A frequent difference does not hide the others.
+
+
+def test_random_traces_use_only_the_features_of_the_release() -> None:
+    """nats-server 2.10 has no priority groups, so no trace may demand their errors from it."""
+    old = profile("2.10.25")
+    assert any(needed_level(case.trace) for case in islice(at_random(Need.TIME, 1), 10))
+    assert not any(needed_level(case.trace) for case in islice(at_random(Need.TIME, 1, old), 3))
 
 
 def test_vectors_that_need_no_operator_come_first() -> None:

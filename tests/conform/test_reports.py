@@ -1,11 +1,10 @@
-"""Reports of deviations: what they say, and what they are called."""
+"""What the reports say, and what happens if the server or the oracle itself breaks."""
 
 from __future__ import annotations
 
-import argparse
 import ast
-import io
 import json
+import re
 import socket
 import socketserver
 import subprocess
@@ -13,165 +12,292 @@ import sys
 import threading
 from contextlib import suppress
 from pathlib import Path
-from typing import Final
+from typing import Any
 
-import msgspec
 import pytest
-from rich.console import Console
 
 from refjs.cli.main import main
-from refjs.conform import corpus
+from refjs.conform import corpus, reproduce, vector
 from refjs.conform.deviation import Deviation
-from refjs.conform.link import CANNOT_CONNECT
-from refjs.conform.matching import Json
-from refjs.conform.reports.as_program import program_of
+from refjs.conform.hunting.hunt import Hunt
+from refjs.conform.hunting.scheduler import Scheduler
+from refjs.conform.hunting.scripts import Need
+from refjs.conform.hunting.search import Done, Message, Search, Searcher, Stopped
+from refjs.conform.inprocess import EPOCH, BrokerLink, new_broker
+from refjs.conform.internal_error import INTERNAL_ERROR, InternalError
+from refjs.conform.interpreter import VectorRun
+from refjs.conform.link import CANNOT_CONNECT, Arrival, Link
+from refjs.conform.reports import failures, output, scripts
 from refjs.conform.reports.as_vector import as_vector
-from refjs.conform.reports.as_wire import wire_of
-from refjs.conform.reports.attribution import ORIGINAL_PHRASES, rules_for
-from refjs.conform.reports.baseline import with_current_ids
-from refjs.conform.reports.output import add_report_flags, print_deviation, write_reports
-from refjs.conform.reports.summary import identity, sentence
+from refjs.conform.reports.attribution import ORIGINAL_PHRASES
+from refjs.conform.traces.play import LOST, play
+from refjs.conform.traces.trace import Restart, Trace
+from refjs.testing import InProcessServer
+from refjs.types.profile import DEFAULT
 from tests.conform import evening_server
+from tests.conform.foreign import HARMFUL, HARMLESS, Proxy
+from tests.conform.helpers import disguised, failure_of
 from tests.support.stream_scenario import Scenario
 
-REFUSED: Final = {"type": "t", "error": {"err_code": 10059, "description": "no"}}
+_ENDING = f"{sys.executable} -m tests.hunting.ending_server {{port}}"
 
 
-def _purged(position: str, expected: Json, actual: Json) -> Deviation:
-    script = Scenario()
+def _run(tmp_path: Path, *words: str) -> tuple[int, dict[str, Any]]:
+    """Run ``refjs conform``, and return its exit code and its JSON report."""
+    code = main(["conform", *words, "--json", str(tmp_path / "report.json"), "--html", str(tmp_path / "report.html")])
+    return code, json.loads((tmp_path / "report.json").read_text())
+
+
+def _test_in(program: str) -> dict[str, Any]:
+    """Return the value that a reproduction program passes to ``reproduce``."""
+    [test] = [ast.literal_eval(node.value) for node in ast.parse(program).body if isinstance(node, ast.Assign)]
+    return dict(test)
+
+
+def _too_many_kept() -> Deviation:
+    script = Scenario(max_msgs=1)
     script.publish(3)
-    script.api("STREAM.PURGE.%S", {"keep": 1})
     script.api("STREAM.INFO.%S")
-    trace = script.trace()
-    lane = str(getattr(trace.steps[-1], "lane", ""))
-    return Deviation(
-        rules=["STR-PRG-006"],
-        title="",
-        trace=trace,
-        lane=lane,
-        place=position,
-        expected=expected,
-        came=actual,
-        answer=[actual],
-    )
-
-
-PURGE: Final = _purged("[0].json.state.messages", 1, 3)
-
-
-@pytest.mark.parametrize(
-    ("deviation", "words"),
-    [
-        (PURGE, "In the STREAM.INFO response after STREAM.PURGE with keep 1, `state.messages` is 3 but should be 1."),
-        (
-            _purged(
-                "[0].json",
-                {"type": "t", "config": {}},
-                {"type": "t", "error": {"err_code": 10059, "description": "no"}},
-            ),
-            "STREAM.INFO fails with 10059 no after STREAM.PURGE with keep 1, but it should succeed.",
-        ),
-    ],
-)
-def test_one_sentence_says_what_is_wrong(deviation: Deviation, words: str) -> None:
-    """A deviation is told in a sentence: the request, what came, what should have come."""
-    assert sentence(deviation) == words
-
-
-def test_an_identity_outlives_a_run() -> None:
-    """A deviation is called after its rule and what differs, not after names and numbers."""
-    assert identity(PURGE) == "STR-PRG-006:STREAM.INFO:value:state.messages"
+    return failure_of(script.trace(), lambda heard: heard[0]["json"]["state"].update(messages=2))
 
 
 def test_scripts_keep_what_users_wrote() -> None:
-    """A program and lines on the wire say what the trace says, whatever is in it."""
+    """Every form of a reproduction has the payload of the trace, whatever characters are in it."""
     script = Scenario()
     text = """'a' "b" {c} {{d}} <e> \\ \n \u2028"""
     script.publish(text=text)
     script.api("STREAM.MSG.GET.%S", {"seq": 1})
-    lane = str(getattr(script.trace().steps[-1], "lane", ""))
-    program = program_of(as_vector(script.trace(), checked={lane}))
-    reported = [node.value for node in ast.walk(ast.parse(program)) if isinstance(node, ast.Constant)]
-    assert text in reported or text.encode() in reported
-    assert "<- MSG _INBOX." in wire_of(as_vector(script.trace()))
+    failure = failure_of(script.trace(), lambda heard: heard[0]["json"]["message"].update(seq=2))
+    forms = scripts.other_forms(failure, DEFAULT)
+    constants = [node.value for node in ast.walk(ast.parse(forms.nats_py)) if isinstance(node, ast.Constant)]
+    assert text in constants or text.encode() in constants
+    assert "<- MSG _INBOX." in forms.wire
+    assert _test_in(scripts.program_of(failure, None))["trace"]["steps"][1]["text"] == text
 
 
-def test_a_program_says_what_a_server_does_otherwise(tmp_path: Path) -> None:
-    """A deviation's program prints what came beside what should have come."""
-    script = Scenario(max_msgs=1)
-    script.publish(3)
-    script.api("STREAM.INFO.%S")
-    lane = str(getattr(script.trace().steps[-1], "lane", ""))
+@pytest.mark.long
+def test_the_programs_of_a_trace_exit_with_1_only_on_the_faulty_server(tmp_path: Path) -> None:
+    """The nats-py program also prints the actual value next to the expected one."""
     file = tmp_path / "shown.py"
-    file.write_text(program_of(as_vector(script.trace(), checked={lane})))
-    with evening_server.running() as server:
-        ran = subprocess.run([sys.executable, str(file), server.url], capture_output=True, timeout=60, check=True)
-    assert "state.messages\n    got:      2\n    expected: 1" in ran.stdout.decode()
+    file.write_text(scripts.other_forms(_too_many_kept(), DEFAULT).nats_py)
+    with evening_server.running() as faulty, InProcessServer() as correct:
+        ran = [
+            subprocess.run([sys.executable, file, each.url], capture_output=True, timeout=60, check=False)
+            for each in (faulty, correct)
+        ]
+    assert [each.returncode for each in ran] == [1, 0]
+    assert "state.messages\n    got:      2\n    expected: 1" in ran[0].stdout.decode()
+
+
+def test_the_reproduction_of_a_trace_looks_for_its_own_symptom() -> None:
+    """It exits with 1 for that symptom, with 0 on a correct server, and with 2 for another difference."""
+    script = Scenario()
+    for lane in ("first", "second"):
+        script._builder.request(lane, "%.a", "x", {"Nats-Msg-Id": "1"})
+    unflagged = failure_of(script.trace(), lambda heard: heard[0]["json"].pop("duplicate"))
+    other = failure_of(script.trace(), lambda heard: heard[0]["json"].update(seq=2))
+    tests = [_test_in(scripts.program_of(each, None)) for each in (unflagged, other)]
+    with (
+        InProcessServer() as server,
+        Proxy(server.url, HARMFUL["duplicates not flagged"], HARMLESS["wording"]) as faulty,
+    ):
+        assert [reproduce(test, [faulty.url]) for test in tests] == [1, 2]
+        assert reproduce(tests[0], [server.url]) == 0
+    assert reproduce(tests[0], [faulty.url]) == 3
+
+
+def test_a_finding_is_reproduced_before_it_is_reported(tmp_path: Path) -> None:
+    """Its program exits with 1 on the faulty server and with 0 on a correct one."""
+    with InProcessServer() as server, Proxy(server.url, HARMFUL["duplicates not flagged"]) as faulty:
+        code, report = _run(tmp_path, "run", faulty.url, "--vector", "STR-DUP-001/1")
+        [finding] = report["deviations"]
+        (tmp_path / "program.py").write_text(finding["scripts"]["program"])
+        ran = subprocess.run([sys.executable, tmp_path / "program.py", faulty.url], timeout=120, check=False)
+        assert reproduce(_test_in(finding["scripts"]["program"]), [server.url]) == 0
+    assert (code, finding["reproduced"], ran.returncode) == (1, True, 1)
+
+
+def test_a_failure_that_does_not_repeat_is_listed_apart(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """It still fails the run, but it is not presented as a reproducible bug."""
+    once = failures.of_vectors(disguised(["STR-DUP-001/1"], HARMFUL["duplicates not flagged"]), {})
+    monkeypatch.setattr(failures, "of_vectors", lambda *_: once)
+    code, report = _run(tmp_path, "run", "in-process", "--vector", "STR-DUP-001/1")
+    assert (code, report["deviations"], [each["reproduced"] for each in report["unconfirmed"]]) == (1, [], [False])
+
+
+def test_every_built_in_vector_can_be_embedded_in_a_reproduction() -> None:
+    """Converting a vector back to JSON loses nothing."""
+    for entry in corpus.read():
+        test = scripts.test_of(Deviation(rules=[], title="", test=entry.vector), None)
+        assert test is not None
+        assert vector.build(json.loads(json.dumps(test["vector"]))) == entry.vector
+
+
+def test_a_shortened_vector_still_saves_the_names_that_it_uses() -> None:
+    """A pin ID arrives in a header of a response that is otherwise not checked."""
+    script = Scenario()
+    script.consumer(priority_groups=["g"], priority_policy="pinned_client")
+    script.publish(2)
+    script.pull("first", body={"batch": 1, "group": "g"})
+    script.pull("second", body={"batch": 1, "group": "g", "id": "{pin}"})
+    shortened = vector.build(as_vector(script.trace(), checked={"second"}))
+    assert VectorRun(BrokerLink(new_broker()), {"u": "REFJS001"}).run(shortened) is None
+
+
+def test_a_cluster_vector_has_a_reproduction() -> None:
+    """Only the transcript is left out, because the in-process server is not a cluster."""
+    test = next(entry.vector for entry in corpus.read() if entry.vector.servers)
+    failure = Deviation(rules=[], title="", test=test, lane="steps[2]")
+    assert scripts.other_forms(failure, DEFAULT).wire == ""
+    assert "--start" in scripts.program_of(failure, None)
+
+
+@pytest.mark.long
+def test_a_crash_is_reported_with_the_log(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """The report names the last request and shows the panic text, without the secrets of the start command."""
+    steps = [{"op": "connect"}, {"op": "request", "subject": "$JS.API.INFO"}]
+    described = {"id": "STR-API-001/1", "title": "INFO", "requirements": ["STR-API-001"], "steps": steps}
+    (tmp_path / "v.json").write_text(json.dumps(described))
+    code, report = _run(
+        tmp_path, "run", "--start", f"env TOKEN=hunter2hunter2 {_ENDING}", "--file", str(tmp_path / "v.json")
+    )
+    [crash] = report["deviations"]
+    assert (code, crash["fatal"], crash["sentence"]) == (1, True, "The server crashed after INFO.")
+    assert crash["log"] == "The process exited with code 1.\npanic: asked for INFO with [REDACTED]"
+    assert "panic: asked for INFO" in capsys.readouterr().out
+    assert "panic: asked for INFO" in (tmp_path / "report.html").read_text()
+
+
+def test_a_server_that_does_not_start_has_not_crashed() -> None:
+    """The search says that it could not run."""
+    sent: list[Message] = []
+    Searcher(Search(Need.NOTHING, "", "false {port}", DEFAULT.release, 1, 1.0), sent.append).run()
+    assert [type(each) for each in sent] == [Stopped, Done]
+
+
+def test_a_search_reports_an_internal_error_and_continues(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Only the running traces are lost."""
+    turns: list[None] = []
+
+    def run(*_: object) -> None:
+        turns.append(None)
+        if len(turns) == 1:
+            raise KeyError("9")
+
+    monkeypatch.setattr(Scheduler, "run", run)
+    monkeypatch.setattr("refjs.conform.hunting.search.generated", lambda *_: ())
+    sent: list[Message] = []
+    Searcher(Search(Need.RESTARTS, "nats://127.0.0.1:1", "", DEFAULT.release, 1, 60.0), sent.append).run()
+    assert ([type(each) for each in sent], len(turns)) == ([InternalError, Done], 2)
+    assert str(sent[0]) == "refjs had an internal error while searching with restarts (KeyError: '9')."
+
+
+def test_a_trace_may_lose_its_connection_while_it_waits_for_a_restart() -> None:
+    """The other traces of the batch continue."""
+    inner = BrokerLink(new_broker())
+    dropped: list[str] = []
+
+    class Dropping(Link):
+        open, send, close, now = inner.open, inner.send, inner.close, inner.now
+
+        def arrivals(self, until: int) -> list[Arrival]:
+            if not dropped and inner.now() > EPOCH + 200_000_000:
+                dropped.append("0")
+                return [Arrival("0", None)]
+            return inner.arrivals(min(until, inner.now() + 10_000_000))
+
+    traces = [Trace(steps=[Restart(at=at)], end=600) for at in (0, 500)]
+    first, second = play(Dropping(), traces, ["a", "b"], restart=lambda _: None)
+    assert (first.errors, second.errors) == ([LOST], [])
+
+
+@pytest.mark.parametrize("broken", ["other_forms", "print_findings"])
+def test_an_internal_error_in_a_report_loses_nothing_else(
+    tmp_path: Path, broken: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """The files are written, every report mentions the error, and the exit code is not that of a finding."""
+
+    def hunt(self: Hunt, _seconds: float) -> None:
+        self.results.url = None
+        self.results.failures.append(_too_many_kept())
+        raise ValueError("in the hunt")
+
+    monkeypatch.setattr(Hunt, "run", hunt)
+    monkeypatch.setattr(output, broken, lambda *_, **__: 1 // 0)
+    code, report = _run(tmp_path, "hunt", "nats://127.0.0.1:1")
+    assert (code, len(report["deviations"]), len(report["internal_errors"])) == (INTERNAL_ERROR, 1, 2)
+    assert report["deviations"][0]["scripts"]["program"]
+    for text in (capsys.readouterr().out, (tmp_path / "report.html").read_text()):
+        assert "internal error while hunting (ValueError: in the hunt)" in text
+        assert "ZeroDivisionError" in text
+        assert "Traceback" not in text
+
+
+def test_imitation_fails_a_run_only_with_strict(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """Without the flag it is counted in one line, and listed apart in the JSON report."""
+    with InProcessServer() as server, Proxy(server.url, HARMLESS["wording"]) as foreign:
+        words = ["run", foreign.url, "--vector", "CON-API-004/1"]
+        code, report = _run(tmp_path, *words)
+        assert (code, report["deviations"], len(report["imitation"]), report["counts"]["deviates"]) == (0, [], 1, 1)
+        assert "in 1 way that no official client acts on" in capsys.readouterr().out
+        code, report = _run(tmp_path, *words, "--strict")
+    assert (code, [each["severity"] for each in report["deviations"]], report["counts"]["failed"]) == (
+        1,
+        ["imitation"],
+        1,
+    )
+
+
+def test_the_page_can_be_filtered_and_says_what_was_not_tried(tmp_path: Path) -> None:
+    """Every finding has a level, a severity and a cause, and each of them has a button and a rule that hides others."""
+    changes = HARMFUL["duplicates not flagged"], HARMFUL["no max_payload"], HARMLESS["another INFO"]
+    chosen = [f"--vector={each}" for each in ("STR-DUP-001/1", "PRO-INF-001/1", "CLU-PUB-004/2")]
+    with InProcessServer() as server, Proxy(server.url, *changes) as faulty:
+        _run(tmp_path, "run", faulty.url, *chosen)
+    page = (tmp_path / "report.html").read_text()
+    assert re.findall("<section><h2>(.*)</h2>", page)[:2] == ["Core", "Streams"]
+    for classes in re.findall('class="finding (.*?)"', page):
+        assert [name.partition("-")[0] for name in classes.split()] == ["level", "severity", "cause"]
+        assert all(f"id={name}>" in page and f"#{name}:checked" in page for name in classes.split())
+    assert "<li>1 vector needing --start." in page
+    assert "<script" not in page
 
 
 @pytest.mark.long
 def test_the_author_of_a_server_reads_what_to_do(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """What a server does wrong is told once, with its rule, and what it does not have in one line."""
-    page = tmp_path / "report.html"
-    chosen = [word for rule in ("STR-LIM-001", "STR-PRG-004", "STR-INF-006") for word in ("--vector", f"{rule}/[0-9]")]
+    """Each mistake is reported with its rule, its steps and its settings."""
+    chosen = [f"--vector={rule}/[0-9]" for rule in ("STR-LIM-001", "STR-PRG-004", "STR-INF-006")]
     with evening_server.running() as server:
-        assert main(["conform", "run", server.url, *chosen, "--html", str(page)]) == 1
+        code, report = _run(tmp_path, "run", server.url, *chosen, "--verbose")
     reported = capsys.readouterr().out
-    assert "STREAM.INFO fails with 404 stream not found, but the error should be 10059 stream not found." in reported
-    assert ", `purged` is" in reported
-    assert "<script" not in page.read_text()
-    assert "<b>STR-LIM-001</b>" in page.read_text()
-
-
-def test_a_rule_is_found_by_what_a_script_speaks_of() -> None:
-    """The rule of a purge that keeps messages comes first for a server that keeps too many."""
-    assert PURGE.trace is not None
-    assert rules_for(PURGE.trace, PURGE.lane, PURGE.place, 1, 3)[0] == "STR-PRG-006"
-
-
-def test_a_baseline_survives_a_new_ranking_of_the_rules() -> None:
-    """An entry without an exact match excuses one deviation for which its rule is still a candidate."""
-    excused = {identity(PURGE): "known"}
-    reranked, second, unrelated = (
-        msgspec.structs.replace(PURGE, rules=rules)
-        for rules in (["STR-PRG-001", "STR-PRG-006"], ["STR-PRG-002", "STR-PRG-006"], ["STR-LIM-001"])
+    assert code == 1
+    assert (
+        "STREAM.INFO failed with 404 stream not found. It should have failed with 10059 stream not found." in reported
     )
-    assert with_current_ids(excused, [unrelated, reranked, second]) == {**excused, identity(reranked): "known"}
-    assert with_current_ids(excused, [reranked, PURGE]) == excused
+    assert re.search(r"\d\. Purge stream S with seq \d\.", reported)
+    assert all(each["reproduced"] for each in report["deviations"])
+    assert "<b>STR-LIM-001</b>" in (tmp_path / "report.html").read_text()
 
 
 @pytest.mark.long
-def test_a_baseline_from_release_0_2_excuses_the_same_deviations(tmp_path: Path) -> None:
-    """The deviation IDs equal those that release 0.2.0 wrote for this server, despite the reworded catalogue."""
+def test_a_baseline_from_release_0_2_excuses_the_same_run(tmp_path: Path) -> None:
+    """It can be converted to the current IDs, and the reasons are kept."""
     stored, written = Path(__file__).with_name("baseline_0_2.json"), tmp_path / "written.json"
     globs = [*(f"STR-{group}-*/[0-9]" for group in ("BAT", "CRT", "CFG", "PRG")), "STR-FST-012/1"]
-    flags = ["--baseline", str(stored), "--write-baseline", str(written), *(f"--vector={glob}" for glob in globs)]
     # This server accepts overlapping subjects, so in parallel one vector's stream could answer another's publish.
     with evening_server.running() as server:
-        assert main(["conform", "run", server.url, "--jobs", "1", *flags]) == 0
-    assert json.loads(written.read_text()) == json.loads(stored.read_text())
+        words = ["conform", "run", server.url, "--jobs", "1", *(f"--vector={glob}" for glob in globs)]
+        assert main([*words, "--baseline", str(stored), "--write-baseline", str(written)]) == 0
+    old, new = json.loads(stored.read_text()), json.loads(written.read_text())
+    assert old.keys().isdisjoint(new)
+    assert set(new.values()) <= set(old.values())
 
 
-def test_the_ranking_knows_the_current_failure_messages() -> None:
-    """If a failure message is reworded again, its entry in ``ORIGINAL_PHRASES`` must be updated to keep IDs stable."""
-    files = ("interpreter.py", "matching.py", "link.py", "reports/differences.py")
+def test_the_old_ranking_knows_the_current_failure_messages() -> None:
+    """If a failure message is reworded, its entry in ``ORIGINAL_PHRASES`` must change too, or old baselines break."""
+    files = ("interpreter.py", "matching.py", "link.py", "differences.py")
     source = "".join((corpus.VECTORS.parent / name).read_text(encoding="utf-8") for name in files)
     assert [phrase for phrase in ORIGINAL_PHRASES if f'"{phrase}' not in source] == []
-
-
-def test_only_what_is_new_fails(tmp_path: Path) -> None:
-    """What a written baseline names fails no later run."""
-    parser = argparse.ArgumentParser()
-    add_report_flags(parser)
-    console = Console(file=io.StringIO())
-    kept = str(tmp_path / "known.json")
-    print_deviation(console, PURGE)
-    assert write_reports(parser.parse_args(["--write-baseline", kept]), [PURGE], target="it", console=console) == 1
-    reported = str(tmp_path / "told.json")
-    args = parser.parse_args(["--baseline", kept, "--json", reported])
-    assert write_reports(args, [PURGE], target="it", console=console) == 0
-    [deviation] = json.loads(Path(reported).read_text())["deviations"]
-    assert deviation["excused"] == deviation["sentence"] == sentence(PURGE)
 
 
 @pytest.mark.parametrize(

@@ -22,6 +22,7 @@ class _Client(socketserver.StreamRequestHandler):
             if line.startswith(b"PUB $JS.API.INFO "):
                 for folder in sys.argv[2:]:
                     Path(folder).mkdir(parents=True)
+                sys.stderr.write(f"starting\npanic: asked for INFO with {os.environ.get('TOKEN')}\n")
                 os._exit(1)
             if line.startswith(b"PING"):
                 self.wfile.write(b"PONG\r\n")

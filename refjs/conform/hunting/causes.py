@@ -1,4 +1,4 @@
-"""Tracks the distinct bugs found in a server, and decides whether a new difference duplicates a known bug."""
+"""Remembers the differences that a search has shrunk, so that it does not spend time on the same one again."""
 
 from __future__ import annotations
 
@@ -8,78 +8,64 @@ from typing import Final, final
 import msgspec
 
 from refjs.conform.endpoint import endpoint_of
-from refjs.conform.hunting.symptoms import features, name_of, step_of, symptom_of, trigger
+from refjs.conform.hunting.symptoms import features, name_of, step_of, symptom_of
 from refjs.conform.matching import Json
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Request, Step, Trace
 
 _CREATES: Final = ("STREAM.CREATE", "STREAM.UPDATE", "CONSUMER.CREATE", "CONSUMER.DURABLE.CREATE")
-"""The create and update requests, which later steps of a trace depend on.
-
-If a create or update request triggers a known bug, only the offending fields are removed and the request itself is
-kept.
-"""
-_VARIANTS: Final = 6
-"""The maximum number of distinct bugs that are recorded for one symptom.
-
-After the limit is reached, each new difference with that symptom is counted under the most recently recorded bug.
-"""
-_VARIANTS_AT_ONCE: Final = 2
-"""The stricter limit on distinct bugs per symptom, which applies to create requests and to requests that need no
-special setup.
-"""
+"""Later steps depend on these requests. To avoid a known bug, ``beyond`` removes only some of their fields."""
+_VARIANTS: Final = 10
+"""The number of differences with one symptom after which a search spends no more time on that symptom."""
 
 
 @final
 class Cause:
-    """One distinct server bug, with its smallest reproduction and the number of observed differences it causes."""
+    """A reported difference. ``explains`` counts the traces that have its symptom and use all of its features."""
 
-    def __init__(self, finding: Finding) -> None:
+    def __init__(self, finding: Finding, *, minimal: bool = True) -> None:
         self.finding = finding
+        self.minimal = minimal
         self.explains = 1
-        self.symptoms = {symptom_of(finding)}
+        self.symptom = symptom_of(finding)
         self.parts = features(finding.trace.steps)
-        self.trigger = trigger(finding.trace, finding.mismatch.lane)
 
 
 @final
 class Causes:
-    """All distinct bugs that have been found, in order of discovery."""
+    """The differences that a search has reported, in order of discovery."""
 
     def __init__(self) -> None:
         self._all: list[Cause] = []
+        self.unexamined = 0
+        """The number of differences that were dropped without being shrunk or attributed to a known one."""
 
     def __iter__(self) -> Iterator[Cause]:
         return iter(self._all)
 
-    def explain(self, finding: Finding) -> Cause | None:
-        """Return the known bug that explains a difference, or None if the difference looks like a new bug.
-
-        The count of differences that the returned bug explains is incremented.
-        """
+    def find(self, finding: Finding) -> Cause | None:
+        """Return the known difference that ``finding`` repeats, or None if it is new."""
         symptom, parts = symptom_of(finding), features(finding.trace.steps)
-        alike = [cause for cause in self._all if symptom in cause.symptoms]
-        known = next((cause for cause in alike if cause.parts <= parts), None)
-        at_once = symptom.request.startswith(_CREATES) or not trigger(finding.trace, finding.mismatch.lane)
-        if known is None and len(alike) >= (_VARIANTS_AT_ONCE if at_once else _VARIANTS):
-            known = alike[-1]
+        return next((cause for cause in self._all if cause.symptom == symptom and cause.parts <= parts), None)
+
+    def explain(self, finding: Finding) -> Cause | None:
+        """Return the same as ``find``, and count the repetition."""
+        known = self.find(finding)
         if known is not None:
             known.explains += 1
         return known
 
-    def add(self, finding: Finding) -> tuple[Cause, bool]:
-        """Record a difference whose trace has been minimised, and return its bug and whether the bug is new.
+    def is_exhausted(self, finding: Finding) -> bool:
+        """Return whether the limit on differences with the symptom of ``finding`` has been reached."""
+        symptom = symptom_of(finding)
+        return sum(cause.symptom == symptom for cause in self._all) >= _VARIANTS
 
-        Two differences count as the same bug if the same steps trigger them, even if different requests reveal them.
-        """
-        found = Cause(finding)
-        for cause in self._all:
-            if cause.trigger == found.trigger and (found.trigger or cause.parts == found.parts):
-                cause.symptoms |= found.symptoms
-                cause.explains += 1
-                return cause, False
-        self._all.append(found)
-        return found, True
+    def add(self, finding: Finding, *, minimal: bool) -> Cause | None:
+        """Record a confirmed difference. Return None if it repeats a known one."""
+        if self.explain(finding) is not None:
+            return None
+        self._all.append(Cause(finding, minimal=minimal))
+        return self._all[-1]
 
 
 def beyond(finding: Finding, cause: Cause) -> Trace | None:

@@ -12,12 +12,16 @@ from rich.console import Console
 from refjs.conform.deviation import Deviation
 from refjs.conform.flags import URL_HELP, add_shared_flags, target_of
 from refjs.conform.hunting.hunt import Hunt
+from refjs.conform.internal_error import InternalError
 from refjs.conform.limits import MAX_HOURS, MAX_SEED, whole_number
 from refjs.conform.link import TargetError
-from refjs.conform.redaction import Secrets, public_target
+from refjs.conform.redaction import Secrets
 from refjs.conform.report import counted
 from refjs.conform.reports import baseline
-from refjs.conform.reports.output import add_report_flags, print_deviation, redacted, write_reports
+from refjs.conform.reports.judgement import redacted
+from refjs.conform.reports.output import add_report_flags, write_reports
+from refjs.conform.reports.terminal import print_in_brief
+from refjs.conform.vector import VectorError
 from refjs.terminal import Progress
 
 if TYPE_CHECKING:
@@ -40,6 +44,7 @@ exit codes:
   1  the server deviates
   2  usage error
   3  the server is unreachable or is not a NATS server
+  5  refjs had an internal error; the reports hold the results so far
 """
 
 
@@ -98,20 +103,27 @@ def run(args: argparse.Namespace, console: Console) -> int:
     activity = f"Hunting with a budget of {minutes}:{seconds:02}"
     progress = Progress(activity)
 
-    def report(deviation: Deviation) -> None:
+    def report(finding: Deviation) -> None:
         with progress.paused():
-            print_deviation(console, redacted(deviation, secrets))
+            print_in_brief(console, redacted(finding, secrets))
         progress.update(description=f"{activity}, {counted(len(hunt.deviations), 'deviation')} so far")
 
     hunt = Hunt(url=args.url or "", command=args.start or "", release=args.release or "", seed=args.seed, report=report)
-    hunt.levels = args.level
+    hunt.levels, hunt.strict = args.level, args.strict
     try:
         with progress:
             hunt.run(args.budget)
     except KeyboardInterrupt:
+        hunt.results.interrupted = True
         console.print("Interrupted. These are the results so far.")
-    target = public_target(args.url, args.start)
-    code = write_reports(args, hunt.deviations, target=target, console=console, verdicts=hunt.verdicts, secrets=secrets)
-    found = counted(len(hunt.deviations), "deviation") if hunt.deviations else "no deviations"
-    console.print(f"Ran {counted(hunt.played, 'trace')} in addition to the vectors and found {found}.", soft_wrap=True)
+    except (TargetError, VectorError, OSError):
+        if not hunt.results.failures:
+            raise
+        hunt.results.untried.append("The hunt ended early.")
+        write_reports(args, hunt.results, console)
+        raise
+    except Exception as error:  # noqa: BLE001 (the results so far must survive any bug)
+        hunt.results.errors.append(InternalError.of("hunting", error))
+    code = write_reports(args, hunt.results, console)
+    console.print(f"Ran {counted(hunt.played, 'trace')} in addition to the vectors.", soft_wrap=True)
     return code

@@ -34,6 +34,8 @@ STRETCHED: Final = (3, 5, 8)
 """The factors by which a trace's delays are multiplied at the playback speeds ``FAST``, ``SLOWER`` and ``SLOWEST``."""
 UNSTRETCHED: Final = (1, 1, 1)
 """Traces from files are not slowed down, because ``stretched`` cannot scale some durations, such as message TTLs."""
+RESTARTING: Final = (1, 3, 5)
+"""The factors for traces with restarts in a hunt. They are small, because few of those traces depend on timing."""
 _SILENCES: Final = (25 * MILLISECOND, 150 * MILLISECOND, 600 * MILLISECOND)
 """How long to wait for an unexpected reply after a step that refjs does not answer, for each playback speed."""
 _TIMEOUT: Final = (SECOND, 4 * SECOND, 15 * SECOND)
@@ -95,8 +97,26 @@ class Target(NamedTuple):
 
 
 def restarter(server: OwnedServer) -> Restarter:
-    """Return a function that performs a ``Restart`` step on ``server``."""
-    return lambda step: server.restart(kill=step.kill)
+    """Return a function that performs a ``Restart`` step on ``server``.
+
+    The function raises ``TargetError`` if the server has crashed, because a restart would hide the crash.
+    """
+
+    def restart(step: Restart) -> None:
+        if server.crash_log() is not None:
+            raise TargetError("The server crashed or hung before a planned restart.")
+        server.restart(kill=step.kill)
+
+    return restart
+
+
+def is_alive(url: str) -> bool:
+    """Return whether the server still accepts connections, which distinguishes an overload from a crash."""
+    try:
+        check_alive(url)
+    except TargetError:
+        return False
+    return True
 
 
 def check_alive(url: str) -> None:
@@ -315,6 +335,8 @@ class Interrupted(Comparison):
             recordings = play(link, slower, list(batch), _clock_offset(), target.restart, checks=True)
         finally:
             link.close_all()
+        if any(LOST in each.errors for each in recordings):
+            check_alive(target.url)
         return {each.prefix: _find_timed(target, batch[each.prefix], speed, each, jitter=True) for each in recordings}
 
     def close(self) -> None:

@@ -1,10 +1,8 @@
 """Runs a hunt, which is a time-limited search for bugs in one server.
 
-A hunt runs the test vectors first, and then runs generated and random tests in several parallel processes. Each
-distinct bug is reported once, as soon as it is found.
-
-A server restart can take as long as hundreds of test cases. Tests that restart the server therefore start only after
-the test cases that just send requests have finished, or after 40 % of the time budget.
+A hunt runs the vectors first. It then starts three search processes, which play generated cases and random traces:
+one without timers, one with timers and one with restarts. A restart takes as long as hundreds of other cases, so the
+third search waits until the first has started all its generated cases, or until 40 % of the budget has passed.
 """
 
 from __future__ import annotations
@@ -17,31 +15,30 @@ from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
 from typing import Final, final
 
-import msgspec
+from msgspec.structs import replace
 
 from refjs.conform import corpus
 from refjs.conform.access import at_any_port
 from refjs.conform.check_server import survey_server
 from refjs.conform.corpus import Entry
 from refjs.conform.deviation import Deviation
-from refjs.conform.hunting.causes import Cause, Causes
-from refjs.conform.hunting.known import FailedVector
 from refjs.conform.hunting.scripts import Need
-from refjs.conform.hunting.search import Caught, Done, Fatal, Search, Through, search
-from refjs.conform.hunting.symptoms import name_of
-from refjs.conform.hunting.verdicts import FATAL, Operated, check_vectors, portions
+from refjs.conform.hunting.search import Caught, Done, Fatal, Message, Search, Stopped, Through, search
+from refjs.conform.hunting.verdicts import Operated, check_vectors, portions
+from refjs.conform.internal_error import InternalError, recorded
 from refjs.conform.levels import Level
 from refjs.conform.link import TargetError
 from refjs.conform.redaction import public_target
-from refjs.conform.reports.attribution import keywords_of, ranked, rules_for
-from refjs.conform.reports.from_verdicts import cause_of, deviations_of
+from refjs.conform.report import counted
+from refjs.conform.reports import failures
+from refjs.conform.reports.grouping import findings_of
+from refjs.conform.reports.results import Results
 from refjs.conform.run import Outcome, Report
 from refjs.conform.selection import Selection
+from refjs.conform.traces.trace import Trace
 from refjs.lazy_dataclass import dataclass
 
 _SPAWN: Final = get_context("spawn")
-_RULES: Final = 3
-"""The number of possibly violated rules to list for a difference that a random trace revealed."""
 _LEAST: Final = 5.0
 """The minimum time in seconds to search for bugs, even if the test vectors have used up the time budget."""
 _UNINTERRUPTED: Final = 0.4
@@ -55,10 +52,9 @@ _GRACE: Final = 20.0
 class Hunt:
     """The settings and results of one time-limited search for bugs in a server.
 
-    ``report`` is called with each deviation as soon as it is found. The hunt tests the server at ``url``, or the
-    servers that ``command`` starts. ``release`` names the nats-server release whose behaviour is expected. If
-    ``release`` is empty, the hunt uses the release that the server reports, or the newest release if the reported
-    version is unknown.
+    The hunt tests the server at ``url``, or the servers that ``command`` starts. ``release`` is the nats-server release
+    whose behaviour is expected, or an empty string for the release that the server reports. ``report`` is called with
+    each new finding as soon as it appears. A later failure can still join two findings, so only ``results`` is final.
     """
 
     url: str
@@ -68,22 +64,30 @@ class Hunt:
     report: Callable[[Deviation], None]
     levels: Sequence[Level] = ()
     """The levels to test. By default, every level that the server has is tested."""
+    strict: bool = False
+    """Whether to search for differences that no official client acts on."""
+    results: Results = field(default_factory=Results)
     deviations: list[Deviation] = field(default_factory=list)
+    """The findings so far."""
     played: int = 0
-    verdicts: Report | None = None
-    """The verdicts of the test vectors."""
-    _failed: list[FailedVector] = field(default_factory=list)
-    _causes: Causes = field(default_factory=Causes)
-    _reported: dict[int, int] = field(default_factory=dict)
-    """Maps the ``id()`` of each reported ``Cause`` object to the index of its entry in ``deviations``."""
-    _caught: dict[Need, list[Cause]] = field(default_factory=dict)
-    """The bug behind each difference that a search process has reported, in the order in which the reports arrived."""
+    _of_vectors: list[Deviation] = field(default_factory=list)
+    _of_traces: list[Deviation] = field(default_factory=list)
+    _caught: dict[Need, list[Trace]] = field(default_factory=dict)
+    """The trace of each difference that a search has sent, in order of arrival."""
+    _running: dict[Connection, Need] = field(default_factory=dict)
+    """The searches that have not sent their final message."""
+    _first_seen: dict[str, float] = field(default_factory=dict)
+    """The number of seconds after which each failure ID first appeared."""
     _location: str = ""
     """The URL that the search processes connect to, or an empty string if each process starts its own server."""
     _selection: Selection = field(default_factory=Selection)
     _is_through: bool = False
-    """Whether all generated test cases that need neither real time nor restarts have run."""
+    """Whether the search without timers has started all its generated cases."""
+    _is_stopping: bool = False
     _began: float = field(default_factory=time.monotonic)
+
+    def __post_init__(self) -> None:
+        self.results.url, self.results.start = self.url or None, self.command or None
 
     def run(self, seconds: float) -> None:
         """Search for bugs for the given number of seconds. Raise ``TargetError`` if the server is unreachable."""
@@ -101,19 +105,33 @@ class Hunt:
             else:
                 self._search_in_turn(searches, operated, end)
         finally:
-            for process in searches.values():
-                process.terminate()
-            for process in searches.values():
-                process.join()
+            self._stop(searches)
             self._note_outcomes(operated.close())
+            self.results.untried += [
+                f"The search {need.description} was stopped before it finished." for need in self._running.values()
+            ]
+            if not self.command and not self._selection.is_empty:
+                self.results.untried.append("No trace restarted the server, because that needs --start.")
+
+    def _stop(self, searches: dict[Connection, BaseProcess]) -> None:
+        """Terminate the searches that are still running, and collect the results that they send as they exit."""
+        for process in searches.values():
+            process.terminate()
+        self._is_stopping = True
+        try:
+            self._listen(searches, time.monotonic() + _GRACE)
+        finally:
+            for connection, process in searches.items():
+                connection.close()
+                process.join()
 
     def _survey(self) -> list[Entry]:
         """Detect the server's levels, and return the vectors that remain to be run."""
         survey = survey_server(self.url or None, self.command or None, self.release or None, self.levels)
         entries, decided = survey.split(corpus.read())
         self._selection = survey.selection
-        self.verdicts = survey.completed(Report(public_target(self.url, self.command), survey.profile, []), ())
-        self._note_outcomes(decided)
+        self.results.verdicts = survey.completed(Report(public_target(self.url, self.command), survey.profile, []), ())
+        self._note_outcomes(decided, whole=False)
         return entries
 
     def _search_at_once(
@@ -152,46 +170,49 @@ class Hunt:
         """Run test vectors that do not restart or reconfigure the server. ``whole`` is True for the last batch."""
         report = check_vectors(self.url or None, self.command or None, entries, self.release or None)
         self.release = report.profile.checked_as
-        assert self.verdicts is not None
-        self.verdicts.leftovers += report.leftovers
+        verdicts = self.results.verdicts
+        assert verdicts is not None
+        verdicts.leftovers += report.leftovers
+        verdicts.errors += report.errors
+        verdicts.lost = report.lost
+        verdicts.captured |= report.captured
         if report.captured and not self.command:
             self._selection = Selection(frozenset(Level))
-        self._note_outcomes(report.outcomes)
-        known = {cause_of(each): each.seconds for each in self.deviations}
-        self.deviations = []
-        for deviation in deviations_of(self.verdicts, {}):
-            if whole or not deviation.missing:  # A feature can be reported as missing only after all vectors have run.
-                cause = cause_of(deviation)
-                found = self._found(deviation, known.get(cause))
-                self.deviations.append(found)
-                if cause not in known:
-                    self.report(found)
+        self._note_outcomes(report.outcomes, whole=whole)
 
     def _check_operated(self, operated: Operated) -> None:
         """Run the next batch of the vectors that restart or reconfigure a server."""
-        assert self.verdicts is not None
         try:
-            outcomes = operated.check_some().outcomes
+            report = operated.check_some()
         except TargetError as error:
-            self._note_end(Fatal(Need.RESTARTS, str(error), None))
-            return
-        self._note_outcomes(outcomes)
-        checked = {outcome.entry.vector.id for outcome in outcomes}
-        for deviation in deviations_of(self.verdicts, {}):
-            if deviation.vector in checked:
-                self._add(self._found(deviation))
+            self.results.untried.append(f"Some vectors that restart the server did not run. {error}")
+            self._note_outcomes(operated.close())
+        else:
+            self.results.errors += report.errors
+            self._note_outcomes(report.outcomes)
 
-    def _note_outcomes(self, outcomes: Sequence[Outcome]) -> None:
-        if self.verdicts is not None:
-            self.verdicts.outcomes += outcomes
-        for outcome in outcomes:
-            if outcome.failure is not None:
-                self._failed.append(FailedVector(outcome.entry.vector, outcome.failure))
+    def _note_outcomes(self, outcomes: Sequence[Outcome], *, whole: bool = True) -> None:
+        """Record verdicts. Unless ``whole`` is set, too few vectors have run to tell that a feature is missing."""
+        verdicts = self.results.verdicts
+        if verdicts is not None and outcomes:
+            verdicts.outcomes += outcomes
+            self._of_vectors = [each for each in failures.of_vectors(verdicts, {}) if whole or not each.missing]
+            self._regroup()
 
-    def _found(self, deviation: Deviation, seconds: float | None = None) -> Deviation:
-        """Return a copy of a deviation that records when it was found and whether the server crashed."""
-        when = self._now() if seconds is None else seconds
-        return msgspec.structs.replace(deviation, seconds=when, fatal=deviation.came == FATAL)
+    def _regroup(self) -> None:
+        """Update the results after a change to the failures, and report the findings that are new."""
+        known, now = set(self._first_seen), self._now()
+        self.results.failures = [
+            replace(each, seconds=self._first_seen.setdefault(each.id, now))
+            for each in (*self._of_vectors, *self._of_traces)
+        ]
+        relevant = [each for each in self.results.failures if self.strict or each.imitation is None]
+        findings: list[Deviation] = []
+        with recorded(self.results.errors, "grouping the failures"):
+            self.deviations = findings = findings_of(relevant, self.results.verdicts)
+        for finding in findings:
+            if known.isdisjoint(each.id for each in finding.failures):
+                self.report(finding)
 
     def _now(self) -> float:
         """Return the number of seconds since the hunt started."""
@@ -204,11 +225,13 @@ class Hunt:
             return
         ours, theirs = _SPAWN.Pipe(duplex=False)
         seconds = end - time.monotonic()
-        task = Search(need, self._location, self.command, self.release, self.seed, seconds, self._selection)
+        task = Search(
+            need, self._location, self.command, self.release, self.seed, seconds, self._selection, self.strict
+        )
         process = _SPAWN.Process(target=search, args=(task, theirs))
         process.start()
         theirs.close()
-        searches[ours] = process
+        searches[ours], self._running[ours] = process, need
 
     def _listen(
         self, searches: dict[Connection, BaseProcess], until: float, is_enough: Callable[[], bool] = lambda: False
@@ -225,69 +248,49 @@ class Hunt:
             for connection in described:
                 assert isinstance(connection, Connection)
                 try:
-                    self._take(connection.recv())
-                except EOFError:
-                    searches.pop(connection).join()
+                    message = connection.recv()
+                except (EOFError, OSError):
+                    self._note_exit(connection, searches.pop(connection))
+                else:
+                    self._take(connection, message)
 
-    def _take(self, described: Caught | Fatal | Through | Done) -> None:
-        match described:
+    def _note_exit(self, connection: Connection, process: BaseProcess) -> None:
+        process.join()
+        if connection in self._running and not self._is_stopping:
+            need = self._running.pop(connection)
+            error = f"its process exited with code {process.exitcode}"
+            self.results.errors.append(InternalError(f"searching {need.description}", error, need.name))
+
+    def _take(self, connection: Connection, message: Message) -> None:
+        match message:
             case Through():
-                self._is_through |= described.need is Need.NOTHING
-            case Caught():
-                cause, is_new = self._causes.add(described.finding)
-                self._caught.setdefault(described.need, []).append(cause)
-                if is_new and not any(failed.explains(described.finding) for failed in self._failed):
-                    self._reported[id(cause)] = len(self.deviations)
-                    self._add(self._deviation(described))
-            case Fatal():
-                self._note_end(described)
+                self._is_through |= message.need is Need.NOTHING
+            case InternalError():
+                self.results.errors.append(message)
+            case Stopped():
+                self.results.untried.append(f"The search {message.need.description} ended early. {message.reason}")
+            case Caught(need, finding, case, minimal):
+                self._caught.setdefault(need, []).append(finding.trace)
+                with recorded(self.results.errors, "describing a difference"):
+                    self._of_traces += failures.of_trace(finding, case, needs=need.value, minimal=minimal)
+                self._regroup()
+            case Fatal(need, reason, trace, log):
+                self._of_traces.append(failures.of_crash(trace, reason, log, needs=need.value))
+                self._regroup()
             case Done():
-                self.played += described.played
-                for cause, explains in zip(self._caught.get(described.need, ()), described.explains, strict=False):
-                    location = self._reported.get(id(cause))
-                    if location is not None:
-                        known = self.deviations[location]
-                        self.deviations[location] = msgspec.structs.replace(
-                            known, explains=known.explains + explains - 1
-                        )
+                del self._running[connection]
+                self._note_done(message)
 
-    def _note_end(self, fatal: Fatal) -> None:
-        """Report a server crash, at most once for each kind of request that causes a crash."""
-        steps = () if fatal.trace is None else fatal.trace.steps
-        title = f"The server crashed or hung after {name_of(steps[-1]) if steps else 'an unidentified request'}"
-        for index, known in enumerate(self.deviations):
-            if known.title == title:
-                self.deviations[index] = msgspec.structs.replace(known, explains=known.explains + 1)
-                return
-        rules = ranked(keywords_of(steps, "", "", None, None))[:_RULES] if steps else ()
-        self._add(
-            Deviation(
-                rules=rules,
-                title=title,
-                trace=fatal.trace,
-                came=fatal.reason,
-                fatal=True,
-                needs=fatal.need.value,
-                seconds=self._now(),
-            )
-        )
-
-    def _deviation(self, caught: Caught) -> Deviation:
-        trace, mismatch = caught.finding.trace, caught.finding.mismatch
-        return Deviation(
-            rules=caught.case.rules or rules_for(trace, *mismatch)[:_RULES],
-            title=caught.case.title,
-            trace=trace,
-            lane=mismatch.lane,
-            place=mismatch.place,
-            expected=mismatch.ours,
-            came=mismatch.theirs,
-            reference=caught.finding.ours.get(mismatch.lane, []),
-            answer=caught.finding.theirs.get(mismatch.lane, []),
-            needs=caught.need.value,
-            seconds=self._now(),
-        )
-
-    def _add(self, deviation: Deviation) -> None:
-        self.deviations.append(deviation)
-        self.report(deviation)
+    def _note_done(self, done: Done) -> None:
+        self.played += done.played
+        explains = dict(zip(map(id, self._caught.get(done.need, ())), done.explains, strict=False))
+        self._of_traces = [
+            replace(each, explains=explains.get(id(each.trace), each.explains)) for each in self._of_traces
+        ]
+        self._regroup()
+        kind = done.need.description
+        if done.cases_left:
+            self.results.untried.append(f"The hunt did not reach {counted(done.cases_left, 'generated case')} {kind}.")
+        if done.unexamined:
+            traces = f"{counted(done.unexamined, 'more trace')} {kind}"
+            self.results.untried.append(f"The hunt did not look for the cause of {traces} that had a reported symptom.")

@@ -11,13 +11,14 @@ from random import Random
 from typing import Final
 
 from refjs.conform.families import cases
+from refjs.conform.families.needs import needed_level
 from refjs.conform.hunting.symptoms import features
 from refjs.conform.traces.builder import Case, needs_time
 from refjs.conform.traces.consumer_traces import consumer_trace
 from refjs.conform.traces.restart_traces import restart_trace
 from refjs.conform.traces.stream_traces import depends_on_time, stream_trace
 from refjs.conform.traces.trace import Trace, has_restarts
-from refjs.types.profile import Profile
+from refjs.types.profile import DEFAULT, Profile
 
 _GENERATED: Final = 3
 """The number of random candidate traces that are generated for each trace that is actually played."""
@@ -30,6 +31,11 @@ class Need(Enum):
     NOTHING = ""
     TIME = "time"
     RESTARTS = "restart"
+
+    @property
+    def description(self) -> str:
+        """The words that tell these tests from the others, such as ``with restarts``."""
+        return {"": "without timers", "time": "with timers", "restart": "with restarts"}[self.value]
 
 
 def need_of(trace: Trace) -> Need:
@@ -59,14 +65,14 @@ def _in_turns(chosen: Iterable[Case], kind: Callable[[Case], str]) -> list[Case]
     return [case for _, case in sorted(turns, key=itemgetter(0))]
 
 
-def at_random(need: Need, seed: int) -> Iterator[Case]:
+def at_random(need: Need, seed: int, profile: Profile = DEFAULT) -> Iterator[Case]:
     """Yield an endless sequence of random traces that require ``need``. The sequence depends only on ``seed``.
 
-    For each trace, a few candidates are generated. The candidate that covers the most untested pairs of features, such
-    as request fields and headers, is selected.
+    Traces that use a feature that ``profile`` lacks are left out. Of every few candidates, the one that covers the most
+    untested pairs of features, such as request fields and headers, is selected.
     """
     met: set[frozenset[str]] = set()
-    drawn = _random_traces(need, seed)
+    drawn = (trace for trace in _random_traces(need, seed) if needed_level(trace) <= profile.api_level)
     while True:
         choices = [(_meetings(trace), trace) for trace in islice(drawn, _GENERATED)]
         meetings, trace = max(choices, key=lambda choice: len(choice[0] - met))

@@ -6,18 +6,20 @@ import os
 import signal
 import sys
 import time
-from collections.abc import Iterator
-from contextlib import nullcontext
+from collections import deque
+from collections.abc import Callable, Iterator
+from contextlib import nullcontext, suppress
 from itertools import takewhile
 from multiprocessing.connection import Connection
-from typing import Final, NamedTuple
+from typing import Final, NamedTuple, TypeAlias, final
 
-from refjs.conform.hunting.causes import Causes
-from refjs.conform.hunting.comparisons import Target, check_alive, restarter
+from refjs.conform.hunting.causes import Cause, Causes
+from refjs.conform.hunting.comparisons import RESTARTING, Target, is_alive, restarter
 from refjs.conform.hunting.fatal import find_fatal
 from refjs.conform.hunting.scheduler import Scheduler
 from refjs.conform.hunting.scripts import Need, at_random, generated
 from refjs.conform.hunting.triage import Triage
+from refjs.conform.internal_error import InternalError
 from refjs.conform.link import TargetError
 from refjs.conform.owned import OwnedServer
 from refjs.conform.selection import Selection
@@ -26,12 +28,9 @@ from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
 from refjs.types.profile import Profile, profile
 
-_RESTARTING: Final = (1, 3, 5)
-"""The factors by which traces with server restarts are slowed down at each playback speed.
-
-The factors are small because most traces with restarts do not depend on timing.
-"""
 _NICE: Final = 5
+_ERRORS: Final = 20
+"""A search gives up after this number of internal errors."""
 _FRESH: Final = 0.85
 """The fraction of a search's time limit during which new traces start.
 
@@ -53,94 +52,148 @@ class Search(NamedTuple):
     seed: int
     seconds: float
     selection: Selection = Selection()
+    strict: bool = False
 
 
 class Caught(NamedTuple):
-    """A message that reports a new bug, with its smallest reproduction and the test case that revealed it."""
+    """A message that reports a new difference and the case that revealed it. ``minimal`` tells if it was shrunk."""
 
     need: Need
     finding: Finding
     case: Case
+    minimal: bool
 
 
 class Fatal(NamedTuple):
-    """A message that reports a server crash or hang. ``trace`` is None if the responsible trace is unknown."""
+    """A message that reports a crash or hang. ``trace`` is None if the trace that caused it is unknown."""
 
     need: Need
     reason: str
     trace: Trace | None
+    log: str = ""
+
+
+class Stopped(NamedTuple):
+    """A message that reports that a search cannot continue, for example because its server does not start."""
+
+    need: Need
+    reason: str
 
 
 class Through(NamedTuple):
-    """A message that reports that a search process has finished the generated cases and is starting random traces."""
+    """A message that reports that a search has started all generated cases and continues with random traces."""
 
     need: Need
 
 
 class Done(NamedTuple):
-    """The final message of a search process, with the number of traces played and of differences per bug."""
+    """The final message of a search."""
 
     need: Need
     played: int
     explains: tuple[int, ...]
+    """For each ``Caught`` message in order, the number of traces that showed the same difference."""
+    cases_left: int
+    """The number of generated cases that were not started."""
+    unexamined: int
+    """The number of differences that were neither reported nor attributed to a reported one."""
+
+
+Message: TypeAlias = Caught | Fatal | Stopped | Through | Done | InternalError
 
 
 def search(task: Search, out: Connection) -> None:
-    """Search for bugs, and report the results to the parent process through the pipe ``out``.
-
-    ``Caught``, ``Fatal`` and ``Through`` messages are sent during the search, and a ``Done`` message is sent at the
-    end.
-    """
+    """Search for bugs, and send the results to the parent process through the pipe ``out``."""
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # The parent process handles Ctrl-C and stops the searches.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
-    parent, end = os.getppid(), time.monotonic() + task.seconds
-    fresh = time.monotonic() + _FRESH * task.seconds
-    causes, played = Causes(), 0
+    with suppress(BrokenPipeError):  # The parent has stopped listening.
+        Searcher(task, out.send).run()
 
-    def is_over() -> bool:
-        return time.monotonic() > end or os.getppid() != parent
 
-    try:
-        with OwnedServer(task.command, task.url or None) if task.command else nullcontext() as server:
-            target = Target(server.target if server else task.url, profile(task.release))
-            if server is not None and task.need is Need.RESTARTS:
-                target = target._replace(restart=restarter(server), factors=_RESTARTING)
-            scheduler = Scheduler(target.comparison(task.need))
-            triage = Triage(scheduler, causes, lambda cause, case: out.send(Caught(task.need, cause.finding, case)))
-            cases = takewhile(lambda _: time.monotonic() < fresh, _cases(task, target.profile, out))
-            while not is_over():
+@final
+class Searcher:
+    """The state of one search. Every result is passed to ``send``, and the last one is always ``Done``."""
+
+    def __init__(self, task: Search, send: Callable[[Message], None]) -> None:
+        self._task = task
+        self._send = send
+        self._parent = os.getppid()
+        self._began = time.monotonic()
+        self._causes = Causes()
+        self._generated: deque[Case] = deque()
+        self._played = self._errors = 0
+
+    def run(self) -> None:
+        """Search until the time is up."""
+        task = self._task
+        try:
+            with OwnedServer(task.command, task.url or None) if task.command else nullcontext() as server:
+                self._search(server)
+        except TargetError as error:
+            self._send(Stopped(task.need, str(error)))
+        except Exception as error:  # noqa: BLE001 (the parent reports it)
+            self._send_error(error)
+        finally:  # This also runs if the parent terminates the search.
+            explains = tuple(cause.explains for cause in self._causes)
+            self._send(Done(task.need, self._played, explains, len(self._generated), self._causes.unexamined))
+
+    def _is_over(self, share: float = 1.0) -> bool:
+        return time.monotonic() > self._began + share * self._task.seconds or os.getppid() != self._parent
+
+    def _search(self, server: OwnedServer | None) -> None:
+        task = self._task
+        target = Target(server.target if server else task.url, profile(task.release), strict=task.strict)
+        if server is not None and task.need is Need.RESTARTS:
+            target = target._replace(restart=restarter(server), factors=RESTARTING)
+        self._generated += task.selection.of_generated(generated(task.need, target.profile, task.seed))
+        scheduler = Scheduler(target.comparison(task.need))
+        triage = Triage(scheduler, self._causes, self._send_cause)
+        cases = takewhile(lambda _: not self._is_over(_FRESH), self._cases(target.profile))
+        try:
+            while not self._is_over() and self._errors < _ERRORS:
                 try:
-                    scheduler.run(map(triage.investigate, cases), is_over)
+                    scheduler.run(map(triage.investigate, cases), self._is_over)
                     break
                 except TargetError as error:
-                    found: Trace | None = None
-                    if not _is_alive(target.url):
-                        if server is None:
-                            raise
-                        found = find_fatal(server, scheduler.running(), is_over)
-                        out.send(Fatal(task.need, str(error), found))
-                    scheduler.recover(target.comparison(task.need), found)
+                    fatal = None if is_alive(target.url) else self._examine_crash(server, scheduler, error)
+                except Exception as error:  # noqa: BLE001 (only the running traces are lost)
+                    fatal = None
+                    self._send_error(error)
+                scheduler.recover(target.comparison(task.need), fatal)
             scheduler.close()
+        finally:
+            self._played = scheduler.played
             triage.finish()
-            played = scheduler.played
-    except TargetError as error:
-        out.send(Fatal(task.need, str(error), None))
-    out.send(Done(task.need, played, tuple(cause.explains for cause in causes)))
 
+    def _examine_crash(self, server: OwnedServer | None, scheduler: Scheduler, error: TargetError) -> Trace | None:
+        """Report that the server is down, and return the trace that brings it down, if there is one."""
+        need = self._task.need
+        if server is None:
+            self._send(Fatal(need, str(error), None))
+            raise error
+        log = server.crash_log()
+        found = None
+        try:
+            found = find_fatal(server, scheduler.running(), self._is_over)
+        finally:
+            # A server that merely failed to start once, for example because its port was taken, has not crashed.
+            if log is not None or found is not None:
+                self._send(Fatal(need, str(error), found, log or ""))
+        return found
 
-def _cases(task: Search, release: Profile, out: Connection) -> Iterator[Case]:
-    """Yield the generated cases, then lower this process's CPU priority and yield random traces."""
-    yield from task.selection.of_generated(generated(task.need, release, task.seed))
-    out.send(Through(task.need))
-    if sys.platform != "win32":
-        os.nice(_NICE)
-    yield from task.selection.of_random(at_random(task.need, task.seed))
+    def _cases(self, release: Profile) -> Iterator[Case]:
+        """Yield the generated cases, then lower this process's CPU priority and yield random traces."""
+        task = self._task
+        while self._generated:
+            yield self._generated.popleft()
+        self._send(Through(task.need))
+        if sys.platform != "win32":
+            os.nice(_NICE)
+        yield from task.selection.of_random(at_random(task.need, task.seed, release))
 
+    def _send_cause(self, cause: Cause, case: Case) -> None:
+        self._send(Caught(self._task.need, cause.finding, case, cause.minimal))
 
-def _is_alive(url: str) -> bool:
-    """Return whether the server still accepts connections, which distinguishes an overload from a crash."""
-    try:
-        check_alive(url)
-    except TargetError:
-        return False
-    return True
+    def _send_error(self, error: Exception) -> None:
+        self._errors += 1
+        self._send(InternalError.of(f"searching {self._task.need.description}", error))

@@ -1,4 +1,4 @@
-"""Classifies differences and lists the API features that a trace uses, so that duplicate bugs can be detected."""
+"""Classifies a trace's difference and lists its features, so that shrinking can tell if the difference is the same."""
 
 from __future__ import annotations
 
@@ -18,16 +18,6 @@ _NUMBER: Final = re.compile(r"\[\d+\]")
 _STATUS: Final = re.compile(r"NATS/1\.0 (\d{3})")
 _NAMING: Final = frozenset({"name", "subjects", "stream_name", "durable_name", "storage", "ack_policy"})
 """JSON fields that appear in nearly every request."""
-PLAIN: Final = frozenset(
-    {
-        PUBLISH,
-        "STREAM.CREATE",
-        *(f"STREAM.CREATE {member}" for member in ("name", "subjects", "storage")),
-        "CONSUMER.CREATE",
-        *(f"CONSUMER.CREATE {member}" for member in ("stream_name", "config.durable_name", "config.ack_policy")),
-    }
-)
-"""Features that appear in nearly every trace and are therefore unlikely to cause a difference."""
 
 
 class Symptom(NamedTuple):
@@ -88,15 +78,6 @@ def name_of(step: Step) -> str:
 def features(steps: Sequence[Step]) -> frozenset[str]:
     """Return the features that ``steps`` use, such as endpoints, JSON fields, headers, acks and restarts."""
     return frozenset(part for step in steps for part in _parts(step))
-
-
-def trigger(trace: Trace, lane: str) -> frozenset[str]:
-    """Return the uncommon API features that ``trace`` uses, ignoring the step whose responses differ.
-
-    ``lane`` is the name of the request or subscription whose responses differ.
-    """
-    shown = step_of(trace, lane)
-    return features([step for step in trace.steps if step is not shown]) - PLAIN
 
 
 def _parts(step: Step) -> Iterator[str]:

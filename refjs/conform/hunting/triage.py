@@ -1,4 +1,4 @@
-"""Confirms each difference from refjs, minimises the trace that shows it, and reports each distinct bug once."""
+"""Confirms each difference from refjs, shrinks the trace that shows it, and reports it unless it is a repetition."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ Before each replay, the trace is edited to avoid the bugs that it has already re
 
 @final
 class Triage:
-    """Identifies the distinct bugs behind the differences between a server and refjs.
+    """Examines the differences between a server and refjs.
 
-    ``report`` is called with each new bug and the test case that revealed it.
+    ``report`` is called with each new difference and the test case that revealed it.
     """
 
     def __init__(self, scheduler: Scheduler, causes: Causes, report: Callable[[Cause, Case], None]) -> None:
@@ -40,10 +40,9 @@ class Triage:
         self._parked: dict[Symptom, list[tuple[Case, Finding]]] = {}
 
     def investigate(self, case: Case) -> Task[None]:
-        """Play a test case and identify the bug behind any difference from refjs.
+        """Play a test case, and confirm and shrink any difference from refjs.
 
-        The test case is then replayed without the step or field that triggers the bug, because the case may reveal
-        further bugs.
+        The case is then played again without the step or field that triggers the difference, which may hide others.
         """
         trace: Trace | None = case.trace
         for _ in range(_TURNS):
@@ -53,7 +52,9 @@ class Triage:
             if finding is None or finding.inconclusive:
                 return
             cause = self._causes.explain(finding)
-            if cause is None:
+            if cause is None and self._causes.is_exhausted(finding):
+                self._causes.unexamined += 1
+            elif cause is None:
                 confirmed = yield from confirm(trace, (SLOWER, SLOWEST))
                 if shows(confirmed, symptom_of(finding)):
                     cause = yield from self._find_cause(case, confirmed)
@@ -73,15 +74,15 @@ class Triage:
         self._shrinking[symptom] = case, finding
         found = yield from shrink(finding)
         del self._shrinking[symptom]
-        if found is not None:
-            self._add(case, found)
+        cause = None if found is None else self._add(case, found, minimal=True)
         self._scheduler.resume(self._take_up())
-        return self._causes.explain(finding)
+        return cause or self._causes.find(finding)
 
-    def _add(self, case: Case, found: Finding) -> None:
-        cause, is_new = self._causes.add(found)
-        if is_new:
+    def _add(self, case: Case, found: Finding, *, minimal: bool) -> Cause | None:
+        cause = self._causes.add(found, minimal=minimal)
+        if cause is not None:
             self._report(cause, case)
+        return cause
 
     def _take_up(self) -> Task[None]:
         """Investigate the queued differences that share the most frequent symptom."""
@@ -89,14 +90,19 @@ class Triage:
         if free:
             symptom = max(free, key=lambda each: len(self._parked[each]))
             for case, finding in sorted(self._parked.pop(symptom), key=lambda each: len(each[1].trace.steps)):
-                if self._causes.explain(finding) is None:
+                if self._causes.explain(finding) is not None:
+                    continue
+                if self._causes.is_exhausted(finding):
+                    self._causes.unexamined += 1
+                else:
                     yield from self._find_cause(case, finding)
 
     def finish(self) -> None:
-        """Report the confirmed differences whose traces were not minimised before the time budget ran out."""
+        """Report the confirmed differences that there was no time to shrink, but only the shortest for each symptom."""
         for symptom, begun in self._shrinking.items():
             self._parked.setdefault(symptom, []).append(begun)
         for waiting in self._parked.values():
-            for case, finding in sorted(waiting, key=lambda each: len(each[1].trace.steps)):
-                if self._causes.explain(finding) is None:
-                    self._add(case, finding)
+            new = [each for each in waiting if self._causes.explain(each[1]) is None]
+            if new:
+                self._add(*min(new, key=lambda each: len(each[1].trace.steps)), minimal=False)
+                self._causes.unexamined += len(new) - 1

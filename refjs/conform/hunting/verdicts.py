@@ -7,27 +7,25 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Sequence
+from dataclasses import replace
 from itertools import groupby
 from typing import Final, final
 
 from refjs.conform.access import at_any_port
 from refjs.conform.check_server import check_server, link_factory
 from refjs.conform.corpus import Entry
-from refjs.conform.interpreter import Failure
+from refjs.conform.interpreter import CLOSED
 from refjs.conform.levels import is_exclusive
 from refjs.conform.link import CANNOT_CONNECT
 from refjs.conform.owned import OwnedServer
 from refjs.conform.owned.server_pool import ServerPool
-from refjs.conform.run import NO_TIME, Outcome, Report, Verdict, run
+from refjs.conform.run import LOST, NO_TIME, Outcome, Report, Verdict, run
 from refjs.conform.vector import Need
 
 _JOBS: Final = 16
 """The number of concurrent vectors. Vectors spend most of their time waiting."""
-_ENDINGS: Final = 5
-"""Failed vectors are no longer retried after this number of server crashes."""
-_CLOSED: Final = "the server closed the connection"
-FATAL: Final = "the server ended"
-"""The text that is recorded as the actual result if a vector crashes the server."""
+_CRASHES: Final = 10
+"""The number of times that the vectors are resumed after the server has crashed."""
 _SAMPLE: Final = 8
 """The first batch of vectors is a sample of every n-th vector, where n is this number."""
 _AT_ONCE: Final = 6
@@ -40,8 +38,8 @@ Between batches, the main process reads the results of the search processes.
 def portions(entries: Sequence[Entry], *, owned: bool) -> Sequence[Sequence[Entry]]:
     """Split the vectors into two batches, a small sample from all areas and then the remaining vectors.
 
-    If ``owned`` is True, refjs started the server and can restart it. With ``owned``, both batches omit the vectors
-    that restart or reconfigure the server, because those vectors run later.
+    If refjs starts the server (``owned``), both batches omit the vectors that restart or reconfigure it, which run
+    later.
     """
     plain = [entry for entry in entries if entry.vector.need is None or not owned]
     areas = (list(group) for _, group in groupby(plain, lambda entry: entry.area))
@@ -87,7 +85,7 @@ class Operated:
             pool = ServerPool(self._command, at_any_port(self._url) if self.apart else self._url)
             self._bench = pool.__enter__()
         report = self._check(chosen, self._bench)
-        failed = [each.entry for each in report.outcomes if each.failure is not None]
+        failed = [each.entry for each in report.outcomes if each.verdict is Verdict.FAILED]
         if failed and self.apart:
             again = {id(each.entry): each for each in self._check(failed, self._bench).outcomes}
             report.outcomes = [again.get(id(each.entry), each) for each in report.outcomes]
@@ -108,35 +106,27 @@ class Operated:
 def check_vectors(url: str | None, command: str | None, entries: Sequence[Entry], release: str | None = None) -> Report:
     """Run the vectors in ``entries`` and return the verdicts.
 
-    If a start command is given, this function also identifies the vectors that crash the server. If ``release`` is
-    given, the server is checked against that release instead of the version that it reports.
+    If a server that ``command`` started crashes, the vectors that the crash may have affected run again. If ``release``
+    is given, the server is checked against that release instead of the version that it reports.
     """
-    report = check_server(url, list(entries), jobs=_JOBS, start=command, release=release)
+
+    def check(some: Sequence[Entry]) -> Report:
+        return check_server(url, list(some), jobs=_JOBS, start=command, release=release)
+
+    report = latest = check(entries)
     outcomes = {id(outcome.entry): outcome for outcome in report.outcomes}
-    for _ in range(_ENDINGS if command else 0):
-        lost = [each for each in outcomes.values() if each.failure is not None and not _says(each, FATAL)]
-        if not any(_says(each, CANNOT_CONNECT) for each in lost):
+    for _ in range(_CRASHES if command else 0):
+        if not latest.lost and not any(_says(each, CANNOT_CONNECT) for each in latest.outcomes):
             break
-        # A vector whose connection was closed was running when the server crashed, so such vectors are checked first.
-        suspects = sorted(lost, key=lambda each: (not _says(each, _CLOSED), _says(each, CANNOT_CONNECT)))
-        fatal = next((each for each in suspects if _ends(url, command, each.entry)), None)
-        if fatal is not None:
-            assert fatal.failure is not None
-            outcomes[id(fatal.entry)].failure = Failure(fatal.failure.location, fatal.failure.step, "an answer", FATAL)
-        again = [each.entry for each in lost if each is not fatal]
-        outcomes |= {
-            id(each.entry): each
-            for each in check_server(url, again, jobs=_JOBS, start=command, release=release).outcomes
-        }
-    report.outcomes = [outcomes[id(entry)] for entry in entries]
-    return report
+        # The vector that crashed the server lost its connection. Each such vector gets a server of its own.
+        running = [each.entry for each in latest.outcomes if _says(each, CLOSED)]
+        affected = [each for each in latest.outcomes if each.reason == LOST or each.verdict is Verdict.FAILED]
+        others = [each.entry for each in affected if not _says(each, CLOSED)]
+        outcomes |= {id(entry): check([entry]).outcomes[0] for entry in running}
+        latest = check(others)
+        outcomes |= {id(each.entry): each for each in latest.outcomes}
+    return replace(report, outcomes=[outcomes[id(entry)] for entry in entries], lost=latest.lost)
 
 
 def _says(outcome: Outcome, what: str) -> bool:
-    return outcome.failure is not None and outcome.failure.actual.startswith(what)
-
-
-def _ends(url: str | None, command: str | None, entry: Entry) -> bool:
-    """Return whether a vector crashes a new server, by running it twice and checking if the second run connects."""
-    report = check_server(url, [entry, entry], jobs=1, start=command)
-    return _says(report.outcomes[1], CANNOT_CONNECT)
+    return any(failure.actual.startswith(what) for failure in outcome.failures)

@@ -41,6 +41,11 @@ _RELOADED: Final = b"eloaded server configuration"
 _NOT_RELOADED: Final = b"ailed to reload"
 _LOG_LINES: Final = 3
 _LOG_SHOWN: Final = 500
+_CRASH_LINES: Final = 40
+_CRASH_BYTES: Final = 1 << 20
+_PANIC: Final = re.compile(r"^(panic:|fatal error:|Traceback |Exception in thread |Unhandled exception)| panicked at ")
+"""Matches the first line of a crash report of Go, Python, Java, .NET or Rust."""
+HUNG: Final = "The process is still running, but it does not send INFO."
 
 
 @final
@@ -111,6 +116,23 @@ class OwnedServer:
         if self._process is not None and not _greets(self.target):
             self._end(signal.SIGKILL)
         return self._process is not None
+
+    def crash_log(self) -> str | None:
+        """Return the end of the server's output if it has exited by itself or hangs, or else None.
+
+        The first line says how the process ended. The output starts at the last panic message, if there is one.
+        """
+        process = self._process
+        if process is None or (process.poll() is None and _greets(self.target)):
+            return None
+        ended = not all(process.poll() is None for _ in looks(_CLOSE_SECONDS))
+        with self._log.open("rb") as log:
+            log.seek(max(self._log.stat().st_size - _CRASH_BYTES, 0))
+            lines = self._secrets.redact(log.read().decode(errors="replace")).splitlines()
+        panics = [number for number, line in enumerate(lines) if _PANIC.search(line)]
+        first = panics[-1] if panics else max(len(lines) - _CRASH_LINES, 0)
+        heading = f"The process exited with code {process.returncode}." if ended else HUNG
+        return "\n".join([heading, *(line[:_LOG_SHOWN] for line in lines[first : first + _CRASH_LINES])])
 
     @property
     def configurable(self) -> bool:

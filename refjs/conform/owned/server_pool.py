@@ -43,6 +43,10 @@ class ServerGroup:
             raise TargetError(f"The vector does not declare a server named {name}.")
         return found
 
+    def crash_log(self) -> str | None:
+        """Return the output of the first server that has crashed, or None if none has."""
+        return next(filter(None, (server.crash_log() for server in self._servers.values())), None)
+
     def prepare(self, settings: Mapping[str, Json] | None = None) -> None:
         """Start all stopped servers in the group.
 
@@ -118,6 +122,10 @@ class ServerPool:
             free = self._clusters.setdefault(tuple(vector.servers), queue.SimpleQueue())
             return OwnedLink(self._cluster(vector.servers, free), free)
         return OwnedLink(self._free.get(), self._free)
+
+    def crash_log(self) -> str | None:
+        """Return the output of the first server that has crashed, or None if none has."""
+        return next(filter(None, (group.crash_log() for group in self._racks)), None)
 
     def restore(self) -> None:
         """Start the shared server again if a vector that had to borrow it has left it stopped."""

@@ -1,3 +1,9 @@
-"""Reports that describe a server's bugs to its developers and include scripts to reproduce them."""
+"""Turns the results of a run or a hunt into reports for the developers of a server.
+
+1. ``failures`` splits each failed test into differences. ``identity`` gives each an ID, and ``severity`` rates it.
+2. ``grouping`` joins the failures that have one cause into a finding, and ``baseline`` marks the accepted ones.
+3. ``confirmation`` runs the reproduction of each finding, which ``scripts`` writes.
+4. ``judgement`` performs these steps and decides the exit code. ``output`` writes the result in each format.
+"""
 
 from __future__ import annotations

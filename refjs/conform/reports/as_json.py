@@ -1,46 +1,59 @@
-"""Converts a deviation to JSON for machine-readable reports."""
+"""Converts a finding to JSON for machine-readable reports."""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
 
 from refjs.conform.deviation import Deviation
+from refjs.conform.levels import level_of
 from refjs.conform.matching import Json
 from refjs.conform.reports import rules
 from refjs.conform.reports.scripts import Scripts
-from refjs.conform.reports.summary import identity, sentence
+from refjs.conform.reports.steps import settings_in_words, steps_in_words
+from refjs.conform.reports.summary import sentence
 from refjs.conform.traces import trace
 
 
-def deviation_json(deviation: Deviation, excused: Mapping[str, str], scripts: Mapping[str, Scripts]) -> dict[str, Json]:
-    """Return a deviation as a JSON object.
-
-    ``excused`` maps the IDs of accepted deviations to reasons, and ``scripts`` maps deviation IDs to reproduction
-    scripts.
-    """
-    name = identity(deviation)
-    written = scripts.get(name)
+def finding_json(finding: Deviation, scripts: Scripts | None) -> dict[str, Json]:
+    """Return a finding as a JSON object."""
     return {
-        "id": name,
-        "sentence": sentence(deviation),
-        "title": deviation.title,
-        "rules": [{"id": rule, "text": rules.text_of(rule)} for rule in deviation.rules],
-        "vector": deviation.vector,
-        "lane": deviation.lane,
-        "place": deviation.place,
-        "also": list(deviation.also),
-        "expected": deviation.expected,
-        "came": deviation.came,
-        "reference": list(deviation.reference),
-        "answer": list(deviation.answer),
-        "explains": deviation.explains,
-        "releases": list(deviation.releases),
-        "missing": deviation.missing,
-        "fatal": deviation.fatal,
-        "needs": deviation.needs,
-        "seconds": deviation.seconds,
-        "excused": excused.get(name),
-        "scripts": None if written is None else written._asdict(),
-        "trace": None if deviation.trace is None else json.loads(trace.encode(deviation.trace)),
+        "id": finding.id,
+        "sentence": sentence(finding),
+        "title": finding.title,
+        "level": level_of(finding).value,
+        "severity": finding.severity.value,
+        "rules": [{"id": rule, "text": rules.text_of(rule)} for rule in finding.rules],
+        "rules_guessed": finding.guessed,
+        "vector": finding.vector,
+        "steps": steps_in_words(finding),
+        "settings": settings_in_words(finding),
+        "lane": finding.lane,
+        "place": finding.place,
+        "also": finding.also,
+        "expected": finding.expected,
+        "came": finding.came,
+        "reference": list(finding.reference),
+        "answer": list(finding.answer),
+        "explains": finding.explains,
+        "failures": [_failure_json(each) for each in finding.failures],
+        "releases": list(finding.releases),
+        "missing": finding.missing,
+        "fatal": finding.fatal,
+        "log": finding.log,
+        "needs": finding.needs,
+        "seconds": finding.seconds,
+        "excused": finding.excused,
+        "reproduced": finding.reproduced,
+        "scripts": None if scripts is None else scripts._asdict(),
+        "trace": None if finding.trace is None else json.loads(trace.encode(finding.trace)),
+    }
+
+
+def _failure_json(failure: Deviation) -> dict[str, Json]:
+    return {
+        "id": failure.id,
+        "vector": failure.vector,
+        "sentence": sentence(failure),
+        "evidence": failure.evidence,
+        "excused": failure.excused,
     }

@@ -16,6 +16,7 @@ from hashlib import sha256
 from itertools import pairwise
 from typing import Final, NamedTuple, TypeAlias, assert_never, final
 
+from refjs.conform.differences import members_of
 from refjs.conform.frames import bytes_of, text_of
 from refjs.conform.matching import Json
 from refjs.conform.reports.patterns import PREFIX, Patterns
@@ -371,18 +372,27 @@ class _Writer:
 
 def in_brief(pattern: Object) -> Object:
     """Reduce a response pattern to the parts that later steps depend on: the error check and the saved variables."""
-    answer = pattern.get("json")
     kept: Object = {name: pattern[name] for name in ("status", "reply") if name in pattern}
-    if not isinstance(answer, dict):
+    kept |= {name: saving for name, each in pattern.items() if name not in kept and (saving := _saving(each))}
+    if not isinstance(pattern.get("json"), dict):
         return kept
-    members = answer["$exact"]
-    assert isinstance(members, dict)
-    error = members.get("error")
-    described: Object = {"error": {"$absent": True}}
-    if isinstance(error, dict):
-        described = {"error": {"err_code": error["$exact"]["err_code"]}}
-    names = {name: each for name, each in members.items() if isinstance(each, dict) and "$as" in each}
-    return {**kept, "json": {**described, **names}}
+    error = members_of(members_of(pattern["json"]).get("error"))
+    check = {"err_code": error["err_code"]} if "err_code" in error else {"$any": True} if error else {"$absent": True}
+    return {**kept, "json": {**members_of(kept.get("json")), "error": check}}
+
+
+def _saving(pattern: Json) -> Json:
+    """Reduce a pattern to the parts that save a variable. Return None if it saves none."""
+    if isinstance(pattern, list):
+        items = [_saving(each) for each in pattern]
+        return [each or {"$any": True} for each in items] if any(items) else None
+    if not isinstance(pattern, dict):
+        return None
+    if "$as" in pattern:
+        return pattern
+    return {
+        name.replace("$exact", "$object"): saving for name, each in pattern.items() if (saving := _saving(each))
+    } or None
 
 
 def _takes_all(step: Step) -> bool:

@@ -11,6 +11,7 @@ from refjs.conform.inprocess import in_process
 from refjs.conform.interpreter import VectorRun
 from refjs.conform.link import Arrival, Link
 from refjs.conform.matching import Json
+from refjs.conform.reports.as_vector import NoVectorError
 from refjs.conform.vector import Need, Operation
 from refjs.types.profile import DEFAULT, Profile
 from refjs.types.units import Nanos
@@ -18,6 +19,8 @@ from refjs.types.units import Nanos
 SAMPLE: Final = "REFJS001"
 """The fixed name prefix that replaces the ``{{u}}`` variable in the reproduction scripts of a report."""
 
+_ENDS: Final = 100
+_LONGEST: Final = 2000
 _QUIET: Final = ("PING", "PONG", "+OK")
 _SENT: Final = "-> "
 _ACTUAL: Final = "<- "
@@ -26,13 +29,19 @@ _ACTUAL: Final = "<- "
 def wire_of(script: dict[str, Json], profile: Profile = DEFAULT) -> str:
     """Return a vector's protocol transcript, in which ``->`` marks the client and ``<-`` marks the server.
 
-    Non-printable characters are shown as Python escape sequences.
+    Non-printable characters are shown as Python escape sequences, and the middle of a long transcript is left out.
+    Raises ``NoVectorError`` if the vector needs a cluster or a configuration file.
     """
     link = _RecordingLink(in_process(profile.release)())
     described = vector.build({**script, "cleanup": []})
+    if described.need is not None and not link.grants(described.need):
+        raise NoVectorError(f"The in-process server does not support {described.need}.")
     VectorRun(link, {"u": SAMPLE}).run(described)
     link.close_all()
-    return "\n".join(link.lines) + "\n"
+    lines = link.lines
+    if len(lines) > 2 * _ENDS:
+        lines = [*lines[:_ENDS], f"({len(lines) - 2 * _ENDS:,} lines left out)", *lines[-_ENDS:]]
+    return "".join(f"{line[:_LONGEST]}\n" for line in lines)
 
 
 @final

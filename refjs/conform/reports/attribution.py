@@ -1,13 +1,10 @@
-"""Ranks the specification rules by how likely it is that a server's wrong response violates them.
+"""The text search with which release 0.2.0 chose the rule at the start of a deviation's ID.
 
-The ranking is a TF-IDF search of the rules for the endpoints, JSON fields, headers and error codes in a trace. Keywords
-from the wrong response weigh more than keywords from earlier steps of the trace.
+Only ``old_baselines`` uses it.
 
-A deviation's ID starts with the ID of the top-ranked rule, and users store deviation IDs in their baseline files. To
-keep deviation IDs stable, the search does not read the current specification, whose wording may change. The search
-reads ``keywords.json`` instead, which holds the weighted keywords of the rules and vectors of release 0.2.0. Changing
-``keywords.json`` or the weights in this module invalidates users' baseline files. A rule that is missing from
-``keywords.json`` is still reported if one of its vectors fails.
+It is a TF-IDF search for the endpoints, JSON fields, headers and error codes of a failure. ``keywords.json`` holds the
+weighted keywords of the rules and vectors of that release. Do not change the file or the weights in this module,
+because old baselines would no longer match.
 """
 
 from __future__ import annotations
@@ -24,7 +21,7 @@ import msgspec
 
 from refjs.conform.matching import Json
 from refjs.conform.reports.contrast import endpoint, error_of
-from refjs.conform.traces.trace import Ack, Request, Restart, Step, Subscribe, Trace
+from refjs.conform.traces.trace import Ack, Request, Restart, Step, Subscribe
 
 Keywords: TypeAlias = Mapping[str, float]
 """Maps each keyword to its weight."""
@@ -60,21 +57,10 @@ ORIGINAL_PHRASES: Final = {
     "Cannot connect to": "Nobody answers at",
     "an array containing ": "an array with ",
     "text matching ": "text like ",
+    "any value": "anything",
     "any ": "a ",
 }
-"""Maps the start of each reworded failure message to its wording in release 0.2.0.
-
-Deviation IDs are computed from the old wording, so that they stay the same across releases.
-"""
-
-
-def rules_for(trace: Trace, lane: str, location: str, expected: Json, actual: Json) -> Sequence[str]:
-    """Return the rules that a wrong response may violate, with the most likely rule first.
-
-    ``lane`` names the request or subscription that got the wrong response, and ``location`` is the path of the wrong
-    value. ``expected`` is the value that a correct server sends.
-    """
-    return ranked(keywords_of(trace.steps, lane, location, expected, actual))
+"""Maps the start of each reworded failure message to its wording in release 0.2.0."""
 
 
 def ranked(keywords: Keywords) -> Sequence[str]:

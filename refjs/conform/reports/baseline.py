@@ -1,23 +1,31 @@
-"""Reads and writes baseline files, which list the failures that a user accepts.
+"""Reads, applies and writes baseline files, which list the failures that a user accepts.
 
-A baseline is a JSON object that maps the ID of each accepted vector failure or deviation to a reason.
+A baseline is a JSON object that maps names to reasons. A name has one of these forms:
+
+- ``ID@VECTOR`` excuses one failure in one vector, and ``ID@trace`` excuses it in traces. ``write`` uses this form, so
+  that the same failure in another vector still fails the run.
+- ``ID`` excuses the whole finding that has a failure with this ID.
+- ``VECTOR`` excuses the failures of a vector.
+- An ID in the format of release 0.2.0 is handled by ``old_baselines``.
 """
 
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
+
+from msgspec.structs import replace
 
 from refjs.conform import json_file
 from refjs.conform.deviation import Deviation
 from refjs.conform.json_file import JsonFileError
-from refjs.conform.reports.from_verdicts import deviations_of
-from refjs.conform.reports.summary import identity, sentence
-from refjs.conform.run import Report, Verdict
-from refjs.conform.traces.builder import Case
+from refjs.conform.reports import old_baselines
+from refjs.conform.reports.grouping import findings_of
+from refjs.conform.reports.severity import ORDER
+from refjs.conform.reports.summary import sentence
+from refjs.conform.run import Report
 
 HELP: Final = 'excuse the vectors and deviations listed in FILE, a JSON object such as {"STR-DUP-001/1": "the reason"}'
 
@@ -27,7 +35,7 @@ class BaselineError(Exception):
 
 
 def read(path: Path | None) -> Mapping[str, str]:
-    """Return the IDs of the accepted failures in a baseline file, each with its reason.
+    """Return the names in a baseline file, each with its reason.
 
     Raises ``BaselineError`` if the file is unreadable or invalid.
     """
@@ -42,52 +50,67 @@ def read(path: Path | None) -> Mapping[str, str]:
     return {str(name): str(reason) for name, reason in excused.items()}
 
 
-def with_current_ids(excused: Mapping[str, str], deviations: Sequence[Deviation]) -> Mapping[str, str]:
-    """Return the baseline ``excused``, extended with the current ID of each deviation whose ID has changed.
+def findings_under(
+    baseline: Mapping[str, str], failures: Sequence[Deviation], report: Report | None
+) -> list[Deviation]:
+    """Group ``failures`` into findings, and mark the failures and findings that ``baseline`` excuses."""
+    old, by_vector = old_baselines.excuses(baseline, failures), _of_listed_vectors(baseline, failures)
+    marked = [
+        replace(each, excused=baseline.get(_name_of(each), old.get(index, by_vector.get(index))))
+        for index, each in enumerate(failures)
+    ]
+    return [_excused_as_a_whole(finding, baseline) for finding in findings_of(marked, report)]
 
-    A deviation's ID starts with the rule that was most likely violated, and that rule can change if a different set of
-    vectors fails. A baseline entry that matches no current ID is therefore applied to one deviation whose ID differs
-    only in the rule. The rule in the baseline entry must still be among the rules that the deviation may violate.
+
+def _name_of(failure: Deviation) -> str:
+    if failure.missing or failure.imitation is not None:  # These have one cause, whichever vector shows them.
+        return failure.id
+    return f"{failure.id}@{failure.vector or 'trace'}"
+
+
+def _of_listed_vectors(baseline: Mapping[str, str], failures: Sequence[Deviation]) -> dict[int, str]:
+    """Return the reasons for the failures of the vectors that the baseline lists, keyed by index.
+
+    Release 0.2.0 stopped a vector at the first difference in INFO or in an error. If no client acts on that difference,
+    the entry was written for it, and does not excuse the harmful differences that it used to hide.
     """
-    current = {identity(each) for each in deviations}
-    unused = {name: reason for name, reason in excused.items() if name not in current}
-    extended = dict(excused)
-    for deviation in deviations:
-        name = identity(deviation)
-        _, colon, symptom = name.partition(":")
-        if colon and name not in extended and not deviation.missing:
-            earlier = (f"{rule}:{symptom}" for rule in deviation.rules)
-            if found := next((each for each in earlier if each in unused), None):
-                extended[name] = unused.pop(found)
-    return extended
+    reasons: dict[int, str] = {}
+    stopped: set[str] = set()
+    for index, failure in enumerate(failures):
+        if failure.vector in baseline and (failure.imitation is not None or failure.vector not in stopped):
+            reasons[index] = baseline[failure.vector]
+        if failure.imitation is not None and failure.place.startswith(("[0].info", "[0].line", "[0].json.error")):
+            stopped.add(failure.vector)
+    return reasons
 
 
-def deviations_for(report: Report, cases: Mapping[str, Case], excused: Mapping[str, str]) -> Sequence[Deviation]:
-    """Group the failed vectors in ``report`` into deviations, in the way that best matches the baseline.
+def _excused_as_a_whole(finding: Deviation, baseline: Mapping[str, str]) -> Deviation:
+    """Excuse a finding if the baseline has a bare ID for it, or if only further traces of a known cause are new.
 
-    Failures can be grouped either before or after the vectors that the baseline accepts are excluded. A baseline file
-    that ``write`` generated lists deviations that were grouped from all failures. For a generated baseline, excluding
-    accepted vectors first would split some groups and change their IDs. For a baseline that lists only vector IDs, the
-    listed vectors must be excluded before the failures are grouped.
+    Two hunts rarely find the same traces. A trace is new nevertheless if it shows something more severe.
     """
-    groupings = [deviations_of(report, cases)]
-    if report.count(Verdict.EXPECTED):
-        outcomes = [
-            replace(each, verdict=Verdict.FAILED)
-            if each.verdict is Verdict.EXPECTED and each.entry.vector.level == "MUST"
-            else each
-            for each in report.outcomes
-        ]
-        groupings.append(deviations_of(replace(report, outcomes=outcomes), cases))
-    return min(groupings, key=lambda found: len({*map(identity, found)} - with_current_ids(excused, found).keys()))
+    reason = next((baseline[each.id] for each in finding.failures if each.id in baseline), None)
+    known = [each for each in finding.failures if each.excused is not None]
+    if reason is None and known:
+        worst = min((not each.fatal, ORDER[each.severity]) for each in known)
+        new = (each for each in finding.failures if each.excused is None)
+        if all(not each.vector and (not each.fatal, ORDER[each.severity]) >= worst for each in new):
+            reason = known[0].excused
+    if reason is None:
+        return finding
+    failures = [each if each.excused is not None else replace(each, excused=reason) for each in finding.failures]
+    return replace(finding, excused=reason, failures=failures)
 
 
-def write(path: Path, deviations: Sequence[Deviation], excused: Mapping[str, str]) -> None:
-    """Write the deviations to ``path`` as a baseline file.
+def count_old(baseline: Mapping[str, str]) -> int:
+    """Return the number of entries that have a deviation ID of release 0.2.0."""
+    return sum(map(old_baselines.is_old, baseline))
 
-    An entry that is already in the baseline keeps its reason. A new entry gets a summary of the deviation as its
-    reason.
-    """
-    found = {identity(each): sentence(each) for each in deviations}
-    described = {name: excused.get(name, reason) for name, reason in found.items()}
-    path.write_text(json.dumps(described, indent=2, ensure_ascii=False) + "\n", "utf-8", errors="backslashreplace")
+
+def write(path: Path, findings: Iterable[Deviation]) -> None:
+    """Write every failure of ``findings`` to ``path``. A failure that is already excused keeps its reason."""
+    entries: dict[str, str] = {}
+    for finding in findings:
+        summary = sentence(finding)
+        entries |= {_name_of(each): summary if each.excused is None else each.excused for each in finding.failures}
+    path.write_text(json.dumps(entries, indent=2, ensure_ascii=False) + "\n", "utf-8", errors="backslashreplace")

@@ -16,12 +16,15 @@ from refjs.conform.traces.trace import Ack, Request, Step
 _INDEX: Final = re.compile(r"\[\d+\]")
 _STATUS: Final = re.compile(r"NATS/1\.0 (\d{3})(?: ([^\r]*))?")
 _NOBODY: Final = 503
-ENDINGS: Final = ("connection closed", "the server closed the connection", "the server ended")
+_READS: Final = (".INFO", ".GET", ".LIST", ".NAMES")
+ENDINGS: Final = ("connection closed", "the server closed the connection")
+MOMENT: Final = re.compile(r"@(-?\d+)")
+"""Matches a time in a recorded message, in ms since the trace began."""
 
 
 @unique
 class Kind(StrEnum):
-    """The kinds of difference between two responses, with the most severe kind first."""
+    """The kinds of difference between two responses. The values are part of finding IDs."""
 
     CLOSED = "connection-closed"
     NO_ANSWER = "no-answer"
@@ -34,6 +37,7 @@ class Kind(StrEnum):
     MISSING = "missing-member"
     FURTHER = "further-member"
     ORDER = "order"
+    TIMING = "timing"
 
 
 class Contrast(NamedTuple):
@@ -51,14 +55,16 @@ def contrast_of(deviation: Deviation) -> Contrast:
     if deviation.lane == "-ERR" or actual in ENDINGS:
         return Contrast(Kind.CLOSED, (), expected, actual)
     refusals = error_of(expected), error_of(actual)
-    if any(refusals) and refusals[0] != refusals[1]:
+    is_whole = not _members(deviation.place) or deviation.place.endswith((".headers", ".error"))
+    if is_whole and any(refusals) and refusals[0] != refusals[1]:
         return _refusal(refusals, expected, actual)
     members = _members(deviation.place)
     if isinstance(expected, list) and isinstance(actual, list):
         return _count(deviation, expected, actual)
     if isinstance(expected, dict) and isinstance(actual, dict):
         return _unlike(members, expected, actual)
-    return Contrast(Kind.VALUE, members, expected, actual)
+    is_timing = isinstance(expected, str) and MOMENT.sub("@", expected) == MOMENT.sub("@", str(actual)) != expected
+    return Contrast(Kind.TIMING if is_timing else Kind.VALUE, members, expected, actual)
 
 
 def error_of(answer: Json) -> str:
@@ -89,9 +95,14 @@ def endpoint(step: Step | None) -> str:
     return endpoint_of(step.subject)
 
 
+def is_read(step: Step | None) -> bool:
+    """Return whether a step is an API request that does not change the server's state."""
+    return f".{endpoint(step)}".endswith(_READS)
+
+
 def step_of(deviation: Deviation) -> Step | None:
     """Return the step whose response differs."""
-    if deviation.step is not None:
+    if deviation.step is not None or deviation.test is not None:
         return deviation.step
     steps = () if deviation.trace is None else deviation.trace.steps
     return next((step for step in steps if getattr(step, "lane", None) == deviation.lane), None)
@@ -104,6 +115,8 @@ def code_of(error: str) -> str:
 
 def _refusal(refusals: tuple[str, str], expected: Json, actual: Json) -> Contrast:
     should, did = refusals
+    if expected == []:
+        return Contrast(Kind.TOO_MANY, (), expected, actual)
     if not did:
         kind = Kind.NO_ANSWER if actual is None or actual == [] else Kind.ACCEPTED
         return Contrast(kind, (), should, actual)

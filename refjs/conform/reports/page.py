@@ -1,123 +1,221 @@
-"""Renders a report as a self-contained HTML page with light and dark themes and no JavaScript."""
+"""Renders a report as a self-contained HTML page with light and dark themes.
+
+The page has no JavaScript. Its filters are radio buttons, and CSS rules hide the findings that do not match them.
+"""
 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from html import escape
+from itertools import groupby
 from pathlib import Path
 from typing import Final
 
 from refjs.conform.deviation import Deviation
+from refjs.conform.levels import level_of
 from refjs.conform.matching import Json
-from refjs.conform.report import areas_of, counted
+from refjs.conform.report import counted, skipped_by_reason
 from refjs.conform.reports import rules
+from refjs.conform.reports.contrast import Kind, contrast_of
+from refjs.conform.reports.judgement import Judgement
 from refjs.conform.reports.scripts import Scripts
-from refjs.conform.reports.summary import identity, plain, sentence, title_of
-from refjs.conform.run import Report, Verdict
+from refjs.conform.reports.severity import MEANINGS
+from refjs.conform.reports.steps import capitalised, plain, settings_in_words, steps_in_words
+from refjs.conform.reports.summary import sentence, title_of
+from refjs.conform.run import Verdict
+from refjs.conform.scorecard import Scorecard
 
 _STYLE: Final = (Path(__file__).parent / "page.css").read_text(encoding="utf-8")
 _LONGEST: Final = 4000
+_FAILURES_SHOWN: Final = 50
+_CAUSES: Final = {
+    Kind.CLOSED: "closed connection",
+    Kind.NO_ANSWER: "missing message",
+    Kind.TOO_FEW: "missing message",
+    Kind.TOO_MANY: "unexpected message",
+    Kind.REFUSED: "valid request refused",
+    Kind.ACCEPTED: "invalid request accepted",
+    Kind.OTHER_ERROR: "wrong error",
+    Kind.TIMING: "wrong time",
+    Kind.VALUE: "wrong value",
+    Kind.MISSING: "missing or extra field",
+    Kind.FURTHER: "missing or extra field",
+    Kind.ORDER: "wrong value",
+}
 
 
-def as_page(
-    deviations: Sequence[Deviation],
-    excused: Mapping[str, str],
-    scripts: Mapping[str, Scripts],
-    target: str,
-    verdicts: Report | None = None,
-) -> str:
-    """Return an HTML page that lists ``deviations`` in order.
+def _cause_of(finding: Deviation) -> str:
+    if finding.fatal or finding.missing:
+        return "crash" if finding.fatal else "missing feature"
+    return _CAUSES[contrast_of(finding).kind]
 
-    ``excused`` maps the IDs of accepted deviations to reasons, and ``scripts`` maps deviation IDs to reproduction
-    scripts.
-    """
-    wrong = [each for each in deviations if not each.missing and identity(each) not in excused]
-    missing = [each for each in deviations if each.missing]
-    known = [each for each in deviations if not each.missing and identity(each) in excused]
+
+def _level_of(finding: Deviation) -> str:
+    return level_of(finding).value.replace("-", " ")
+
+
+_FILTERS: Final[Mapping[str, Callable[[Deviation], str]]] = {
+    "level": _level_of,
+    "severity": lambda finding: MEANINGS[finding.severity],
+    "cause": _cause_of,
+}
+
+
+def as_page(judged: Judgement, scripts: Mapping[str, Scripts]) -> str:
+    """Return the HTML page for a run. ``scripts`` holds the reproductions by finding ID."""
+    others = {
+        "Not seen again when run alone": judged.unconfirmed,
+        "Differences that no official client acts on": judged.tolerated,
+        "Excused by the baseline": judged.excused,
+    }
+    sections = [(capitalised(level), list(found)) for level, found in groupby(judged.new, _level_of)]
+    sections += [(heading, list(found)) for heading, found in others.items() if found]
+    findings = [each for _, found in sections for each in found]
     body = [
-        f"<h1>{_text(target)}</h1>",
-        f"<p class=lead>{_lead(wrong, missing, verdicts)}</p>",
-        *(_article(number, each, scripts.get(identity(each))) for number, each in enumerate(wrong, 1)),
+        f"<h1>{_text(judged.target if judged.card is None else judged.card.server)}</h1>",
+        f"<p class=lead>{_lead(judged)}</p>",
     ]
-    if missing:
-        body += ["<h2>Unsupported features</h2>", "<ul>", *(_missing(each) for each in missing), "</ul>"]
-    if known:
-        body += ["<h2>Excused by the baseline</h2>", "<ul>"]
-        body += [f"<li>{_text(sentence(each))} <small>{_text(excused[identity(each)])}</small>" for each in known]
-        body.append("</ul>")
-    if verdicts is not None:
-        body += ["<h2>Vectors</h2>", _table(verdicts)]
-    head = f'<meta charset="utf-8"><meta name="viewport" content="width=device-width"><title>{_text(target)}</title>'
-    return f"<!doctype html>\n<html lang=en>{head}<style>{_STYLE}</style>\n<main>\n" + "\n".join(body) + "\n</main>\n"
+    body += [f"<p class=error>{_text(each['sentence'])} The results are incomplete.</p>" for each in judged.errors]
+    body += () if judged.card is None else [_table(judged.card)]
+    body += _filters(findings) if len(findings) > 1 else ()
+    for heading, found in sections:
+        body.append(f"<section><h2>{heading}</h2>")
+        body += (_article(each, scripts.get(each.id), is_open=each is findings[0]) for each in found)
+        body.append("</section>")
+    body += _untried(judged)
+    title = f"<title>{_text(judged.target)}</title>"
+    head = f'<meta charset="utf-8"><meta name="viewport" content="width=device-width">{title}'
+    style = f"<style>{_STYLE}{''.join(_filter_rules(findings))}</style>"
+    return f"<!doctype html>\n<html lang=en>{head}{style}\n<main>\n" + "\n".join(body) + "\n</main>\n"
 
 
-def _lead(wrong: Sequence[Deviation], missing: Sequence[Deviation], verdicts: Report | None) -> str:
-    text = f"{counted(len(wrong), 'deviation')} from nats-server's behaviour"
-    text += ", most urgent first." if len(wrong) > 1 else "."
-    if not wrong:
-        text = "No deviations from nats-server's behaviour."
-    if missing:
-        text += f" The server lacks {counted(len(missing), 'feature')}."
-    if verdicts is not None:
-        text += f" {verdicts.count(Verdict.PASSED):,} of {counted(len(verdicts.outcomes), 'vector')} passed."
+def _lead(judged: Judgement) -> str:
+    text = f"{counted(len(judged.new), 'deviation')} from nats-server's behaviour." if judged.new else "No deviations."
+    if len(judged.new) > 1:
+        text += " They are ordered by level and severity, so fix the first one first."
+    if judged.card is not None:
+        text += f" {judged.card.summary}"
+    if judged.untried or (judged.verdicts is not None and judged.verdicts.count(Verdict.SKIPPED)):
+        text += ' Some tests were <a href="#untried">not tried</a>.'
     return text
 
 
-def _article(number: int, deviation: Deviation, scripts: Scripts | None) -> str:
+def _class(name: str, value: str) -> str:
+    return f"{name}-{value.replace(' ', '-')}"
+
+
+def _filters(findings: Sequence[Deviation]) -> Iterator[str]:
+    for name, value_of in _FILTERS.items():
+        yield f"<fieldset><legend>{name}</legend><label><input type=radio name={name} checked> all</label>"
+        for value, count in Counter(map(value_of, findings)).items():
+            button = f"<input type=radio name={name} id={_class(name, value)}>"
+            yield f"<label>{button} {value} <small>{count}</small></label>"
+        yield "</fieldset>"
+
+
+def _filter_rules(findings: Sequence[Deviation]) -> Iterator[str]:
+    """Yield the CSS rules that hide the findings, and the empty sections, that a selected filter excludes."""
+    for chosen in dict.fromkeys(_class(name, value(each)) for name, value in _FILTERS.items() for each in findings):
+        others = f".finding:not(.{chosen}), section:not(:has(.{chosen}))"
+        yield f"main:has(#{chosen}:checked) :is({others}) {{ display: none }}\n"
+
+
+def _article(finding: Deviation, scripts: Scripts | None, *, is_open: bool) -> str:
+    classes = " ".join(_class(name, value(finding)) for name, value in _FILTERS.items())
+    label = f'<span class="tag {finding.severity.value}">{MEANINGS[finding.severity]}</span>'
     parts = [
-        f"<details{' open' if number == 1 else ''}><summary><b>{number}.</b> {_text(sentence(deviation))}</summary>"
+        f'<details class="finding {classes}" id="{_text(finding.id)}"{" open" if is_open else ""}>',
+        f"<summary>{label} {_with_code(sentence(finding))}</summary>",
     ]
-    parts += [f"<p class=rule><b>{_text(rule)}</b> {_text(rules.text_of(rule))}</p>" for rule in deviation.rules[:1]]
-    if len(deviation.rules) > 1:
-        parts.append(f"<p>Other rules that may be broken: {_text(', '.join(deviation.rules[1:3]))}.</p>")
-    parts += [
-        f"<dl><dt>expected<dd><pre>{_json(deviation.expected)}</pre>",
-        f"<dt>got<dd><pre>{_json(deviation.came)}</pre></dl>",
-        f"<p><small>{_text(_facts(deviation))}</small></p>",
+    for rule in finding.rules[:1]:
+        guess = " <small>(found by keyword search)</small>" if finding.guessed else ""
+        parts.append(f"<p class=rule><b>{_text(rule)}</b>{guess} {_with_code(rules.text_of(rule))}</p>")
+    parts += ["<dl>", *(f"<dt>{name}<dd>{value}" for name, value in _details(finding)), "</dl>"]
+    parts += _failures(finding) if len(finding.failures) > 1 else ()
+    parts += () if scripts is None else _scripts(scripts, finding)
+    return "\n".join([*parts, f"<p><small>{_text(_facts(finding))}</small></p></details>"])
+
+
+def _details(finding: Deviation) -> Iterator[tuple[str, str]]:
+    if finding.excused is not None:
+        yield "baseline", _text(finding.excused)
+    if steps := steps_in_words(finding):
+        yield "steps", f"<ol>{''.join(f'<li>{_with_code(step)}' for step in steps)}</ol>"
+    if settings := settings_in_words(finding):
+        yield "settings", _text(settings)
+    if finding.fatal:
+        yield (
+            "server log" if finding.log else "error",
+            f"<pre>{_text(finding.log or str(finding.came), lines=True)}</pre>",
+        )
+    elif not finding.missing:
+        yield "expected", f"<pre>{_json(finding.expected)}</pre>"
+        yield "got", f"<pre>{_json(finding.came)}</pre>"
+
+
+def _failures(finding: Deviation) -> Iterator[str]:
+    others = finding.failures[1:]
+    yield f"<details><summary>{counted(len(others), 'more failure')} with this cause</summary><ul>"
+    for each in others[:_FAILURES_SHOWN]:
+        known = "" if each.excused is None else "; in the baseline"
+        why = _text(f"{each.vector or 'trace'}: {each.evidence}{known}")
+        yield f"<li>{_with_code(sentence(each))} <small>{why}</small>"
+    if len(others) > _FAILURES_SHOWN:
+        yield f"<li>The JSON report lists the other {len(others) - _FAILURES_SHOWN:,}."
+    yield "</ul></details>"
+
+
+def _facts(finding: Deviation) -> str:
+    facts = [f"ID {finding.id}", f"{counted(finding.explains, 'test')} failed"]
+    if finding.title and not finding.missing:
+        facts.append(f"test: {finding.vector} {title_of(finding)}")
+    if len(finding.rules) > 1:
+        facts.append(f"other rules: {', '.join(finding.rules[1:])}")
+    if finding.releases:
+        facts.append(f"nats-server {', '.join(finding.releases)} fails the same vector")
+    return "; ".join(facts)
+
+
+def _scripts(scripts: Scripts, finding: Deviation) -> Iterator[str]:
+    state = {True: "confirmed on this server", False: "did not show the difference", None: "not run"}[
+        finding.reproduced
     ]
-    if scripts is not None:
-        parts += _scripts(scripts)
-    return "\n".join([*parts, "</details>"])
-
-
-def _facts(deviation: Deviation) -> str:
-    described = [identity(deviation), f"explains {counted(deviation.explains, 'failure')}"]
-    if deviation.also:
-        described.append(f"also differs: {', '.join(deviation.also)}")
-    if deviation.title:
-        described.append(f"test: {title_of(deviation)}")
-    if deviation.needs:
-        described.append(f"needs {deviation.needs}")
-    if deviation.releases:
-        described.append(f"nats-server {', '.join(deviation.releases)} had the same bug")
-    return "; ".join(described)
-
-
-def _scripts(scripts: Scripts) -> Iterator[str]:
-    names = ("Protocol transcript", "Reproduction program for nats-py", "Vector for refjs conform run --file")
-    for name, script in zip(names, (scripts.wire, scripts.program, scripts.vector), strict=True):
+    forms = {
+        f"Reproduction program ({state})": scripts.program,
+        "Protocol transcript of a correct server": scripts.wire,
+        "Vector for refjs conform run --file": scripts.vector,
+        "The same steps with nats-py": scripts.nats_py,
+    }
+    for name, script in forms.items():
         if script:
             yield f"<details><summary>{name}</summary><pre>{_text(script, lines=True)}</pre></details>"
 
 
-def _missing(deviation: Deviation) -> str:
-    return f"<li>{_text(title_of(deviation))} <small>needed by {counted(deviation.explains, 'test')}</small>"
+def _untried(judged: Judgement) -> Iterator[str]:
+    skipped = {} if judged.verdicts is None else skipped_by_reason(judged.verdicts)
+    lines = [*(f"{counted(count, 'vector')} {label}." for label, count in skipped.items()), *judged.untried]
+    if lines:
+        yield f"<h2 id=untried>Not tried</h2><ul>{''.join(f'<li>{_text(line)}' for line in lines)}</ul>"
 
 
-def _table(verdicts: Report) -> str:
-    head = "".join(f"<th>{verdict.value}" for verdict in Verdict)
-    rows = []
-    for area in areas_of(verdicts):
-        found = [each.verdict for each in verdicts.outcomes if each.entry.area == area]
-        rows.append(f"<tr><th>{_text(area)}" + "".join(f"<td>{found.count(verdict) or ''}" for verdict in Verdict))
-    return f"<table><tr><th>area{head}" + "\n".join(rows) + "</table>"
+def _table(card: Scorecard) -> str:
+    rows = (f"<tr><th>{row.cells[0]}" + "".join(f"<td>{cell}" for cell in row.cells[1:]) for row in card.rows)
+    return f"<table><tr><th>level<td>result<td>passed<td>failed<td>not run<td>findings{''.join(rows)}</table>"
 
 
 def _json(value: Json) -> str:
-    text = value if isinstance(value, str) else json.dumps(value, indent=1, ensure_ascii=False)
-    text = plain(text)
+    text = plain(value if isinstance(value, str) else json.dumps(value, indent=1, ensure_ascii=False))
     return _text(text if len(text) <= _LONGEST else f"{text[:_LONGEST]}...", lines=True)
+
+
+def _with_code(text: str) -> str:
+    """Escape text for HTML, and show each part between backticks as code."""
+    parts = _text(text).split("`")
+    if len(parts) % 2 == 0:
+        return _text(text)
+    return "".join(f"<code>{part}</code>" if number % 2 else part for number, part in enumerate(parts))
 
 
 def _text(text: str, *, lines: bool = False) -> str:

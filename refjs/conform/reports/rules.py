@@ -1,12 +1,25 @@
-"""Looks up the text of specification rules for use in reports."""
+"""Looks up specification rules, and ranks them by how closely their text matches a failure."""
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import math
+import re
+from collections import Counter
+from collections.abc import Mapping, Sequence
 from functools import cache
+from typing import Final
 
 from refjs.conform import catalogue
 from refjs.conform.catalogue import CatalogueError, Requirement
+from refjs.conform.deviation import Deviation
+from refjs.conform.reports.identity import symptom_of
+from refjs.conform.reports.settings import settings_of
+
+_WORD: Final = re.compile(r"[\w+-]+")
+_SYMPTOM_WEIGHT: Final = 2.0
+_GUESSES: Final = 3
+_JETSTREAM: Final = ("STR-", "CON-", "EVT-")
+"""The groups of rules that a trace can violate."""
 
 
 @cache
@@ -22,3 +35,58 @@ def text_of(rule: str) -> str:
     """Return the text of a rule, or a pointer to ``docs/spec`` if the rule is unknown."""
     known = all_rules().get(rule)
     return "(see docs/spec)" if known is None else known.text
+
+
+def names_symptom(rule: str, failure: Deviation) -> bool:
+    """Return whether a rule mentions the field, error code or protocol line that is wrong in ``failure``."""
+    return not _words().get(rule, frozenset()).isdisjoint(_symptom_words(failure))
+
+
+def own_rules(failure: Deviation) -> list[str]:
+    """Return the rules of the failed test. The main rule is first, unless it is unrelated to the failure."""
+    if not failure.rules or is_related(failure.rules[0], failure):
+        return list(failure.rules)
+    return sorted(failure.rules, key=lambda rule: not names_symptom(rule, failure))
+
+
+def is_related(rule: str, failure: Deviation) -> bool:
+    """Return whether a rule mentions the symptom or any setting of ``failure``."""
+    return not _words().get(rule, frozenset()).isdisjoint(_keywords(failure))
+
+
+def closest_rules(failure: Deviation) -> Sequence[str]:
+    """Return the rules that share the rarest words with the symptom and the settings of ``failure``."""
+    keywords, rarity = _keywords(failure), _rarity()
+    scores = {
+        rule: sum(weight * rarity[word] for word, weight in keywords.items() if word in words)
+        / math.log(len(words) + 9)
+        for rule, words in _words().items()
+        if rule.startswith(_JETSTREAM)
+    }
+    return sorted((rule for rule, score in scores.items() if score), key=lambda rule: -scores[rule])[:_GUESSES]
+
+
+def _keywords(failure: Deviation) -> Mapping[str, float]:
+    kinds = (each.kind for each in settings_of(failure.earlier))
+    text = " ".join(
+        f"{each.name} {each.value}" if each.name else each.owner.partition(".")[2] or each.owner for each in kinds
+    )
+    return dict.fromkeys(_WORD.findall(text.lower()), 1.0) | dict.fromkeys(_symptom_words(failure), _SYMPTOM_WEIGHT)
+
+
+def _symptom_words(failure: Deviation) -> set[str]:
+    symptom = symptom_of(failure)
+    code = symptom.expected or (symptom.actual if symptom.actual.isdecimal() else "")
+    return {word.lower() for word in (symptom.field.rpartition(".")[2], code) if word}
+
+
+@cache
+def _words() -> Mapping[str, frozenset[str]]:
+    return {name: frozenset(_WORD.findall(rule.text.lower())) for name, rule in all_rules().items()}
+
+
+@cache
+def _rarity() -> Mapping[str, float]:
+    """Return the inverse document frequency of each word in the rules."""
+    counts = Counter(word for words in _words().values() for word in words)
+    return {word: math.log(len(_words()) / count) for word, count in counts.items()}

@@ -1,37 +1,104 @@
-"""Renders the reproduction of a deviation as a vector, as a nats-py program and as a protocol transcript."""
+"""Renders the reproduction of a finding as a program, a vector, a protocol transcript and a nats-py program."""
 
 from __future__ import annotations
 
+import dataclasses
 import json
 from collections.abc import Callable, Mapping
-from functools import cache
-from typing import NamedTuple
+from pprint import pformat
+from textwrap import wrap
+from typing import Final, NamedTuple
 
-from refjs.conform import corpus
+from refjs.conform import vector
 from refjs.conform.deviation import Deviation
 from refjs.conform.interpreter import step_index
-from refjs.conform.reports.as_program import program_of
-from refjs.conform.reports.as_vector import NoVectorError, Object, as_vector, in_brief
+from refjs.conform.matching import Absent, Json
+from refjs.conform.reports.as_client_program import client_program_of
+from refjs.conform.reports.as_vector import NoVectorError, Object, as_vector
 from refjs.conform.reports.as_wire import wire_of
+from refjs.conform.reports.identity import symptom_of
+from refjs.conform.reports.steps import steps_in_words
+from refjs.conform.reports.summary import sentence
+from refjs.conform.traces import trace
+from refjs.terminal import printable
+from refjs.types.profile import Profile
+
+_WIDTH: Final = 116
+_OPERATIONS: Final[Mapping[object, str]] = {kind: name for name, kind in vector.STEPS.items()}
+_PROGRAM: Final = """\
+# Reproduction of {id}. It needs the package refjs[conform].
+#
+{comment}
+#
+# Run: python FILE {arguments}
+# The exit code is 1 if the server has this bug, 0 if it does not, and 2 if another problem got in the way.
+
+import sys
+
+from refjs.conform import reproduce
+
+TEST = {test}
+
+if __name__ == "__main__":
+    sys.exit(reproduce(TEST))
+"""
 
 
 class Scripts(NamedTuple):
-    """The steps that reproduce a bug, as a test vector, a nats-py program and a protocol transcript.
+    """The reproduction of a finding in four forms. A form is an empty string if it cannot express the steps."""
 
-    A field is an empty string if the steps cannot be expressed in that format.
+    vector: str = ""
+    program: str = ""
+    wire: str = ""
+    nats_py: str = ""
+
+
+def test_of(finding: Deviation, release: str | None) -> Object | None:
+    """Return the argument for ``reproduce``, or None for a crash whose cause is unknown.
+
+    ``release`` is the release to check against, or None for the release that the server reports.
     """
+    test: Object = {"symptom": list(symptom_of(finding))}
+    if release is not None:
+        test["release"] = release
+    if finding.test is not None:
+        return {**test, "vector": _until_failure(finding.test, finding.lane)}
+    if finding.trace is None:
+        return None
+    if finding.imitation is not None:
+        test["strict"] = True
+    return {**test, "needs": finding.needs, "trace": json.loads(trace.encode(finding.trace))}
 
-    vector: str
-    program: str
-    wire: str
+
+def program_of(finding: Deviation, release: str | None) -> str:
+    """Return the source of the program that exits with 1 if a server shows ``finding``."""
+    test = test_of(finding, release)
+    if test is None:
+        return ""
+    steps = (f"{number}. {step}" for number, step in enumerate(steps_in_words(finding), 1))
+    lines = [line for text in (sentence(finding), *steps) for line in wrap(printable(text), _WIDTH)]
+    restarts = finding.test.need is not None if finding.test else finding.trace and trace.has_restarts(finding.trace)
+    return _PROGRAM.format(
+        id=finding.id,
+        comment="\n".join(f"# {line}" for line in lines),
+        arguments="--start 'COMMAND'" if restarts else "nats://127.0.0.1:4222",
+        test=pformat(test, width=_WIDTH, sort_dicts=False),
+    )
 
 
-def scripts_of(deviation: Deviation) -> Scripts:
-    """Return the scripts that reproduce a deviation."""
-    script = _script(deviation)
-    if script is None:
-        return Scripts("", "", "")
-    return Scripts(written(script), _tried(program_of, script), _tried(wire_of, script))
+def other_forms(finding: Deviation, profile: Profile) -> Scripts:
+    """Return the forms of a reproduction other than its program. ``profile`` provides the correct responses."""
+    if finding.test is not None:
+        script = _until_failure(finding.test, finding.lane)
+    elif finding.trace is not None:
+        try:
+            script = as_vector(finding.trace, profile, checked={finding.lane})
+        except NoVectorError:
+            return Scripts()
+    else:
+        return Scripts()
+    wire = _if_possible(lambda: wire_of(script, profile))
+    return Scripts(vector=written(script), wire=wire, nats_py=_if_possible(lambda: client_program_of(script, finding)))
 
 
 def written(script: Object) -> str:
@@ -46,43 +113,31 @@ def written(script: Object) -> str:
     return "{\n" + ",\n".join(lines) + "\n}\n"
 
 
-def _script(deviation: Deviation) -> Object | None:
-    try:
-        if deviation.trace is None:
-            written_by_hand = _by_hand().get(deviation.vector)
-            return None if written_by_hand is None else _up_to(written_by_hand, deviation.lane)
-        # The deviation came from a generated vector, so ``lane`` holds the location of the failed step.
-        if step_index(deviation.lane) is not None:
-            return _up_to(as_vector(deviation.trace), deviation.lane)
-        return as_vector(deviation.trace, checked={deviation.lane})
-    except NoVectorError:
-        return None
-
-
-def _up_to(script: Object, location: str) -> Object:
-    """Truncate a vector after the step at ``location``, and relax the expectations of the earlier steps."""
+def _until_failure(test: vector.Vector, location: str) -> Object:
+    """Return a vector as JSON, without the steps after the one at ``location``."""
     last = step_index(location)
-    steps = script["steps"]
-    if last is None or not isinstance(steps, list):
-        return script
-    return {**script, "steps": [*(_in_brief(step) for step in steps[:last]), *steps[last : last + 1]]}
+    described = _as_json(test if last is None else dataclasses.replace(test, steps=test.steps[: last + 1]))
+    assert isinstance(described, dict)
+    return described
 
 
-def _in_brief(step: Object) -> Object:
-    expected = step.get("expect")
-    if not isinstance(expected, dict) or "$exact" not in str(expected.get("json")):
-        return step
-    return {**step, "expect": in_brief(expected)}
+def _as_json(value: object) -> Json:
+    """Convert a vector, or a part of one, back to JSON. Fields that have their default value are omitted."""
+    if isinstance(value, list):
+        return [_as_json(each) for each in value]
+    if isinstance(value, Mapping) or not dataclasses.is_dataclass(value):
+        return value
+    described: Object = {"op": _OPERATIONS[type(value)]} if type(value) in _OPERATIONS else {}
+    for field in dataclasses.fields(value):
+        given = getattr(value, field.name)
+        default = field.default if field.default_factory is dataclasses.MISSING else field.default_factory()
+        if not isinstance(given, Absent) and given != default:
+            described[field.name] = _as_json(given)
+    return described
 
 
-@cache
-def _by_hand() -> Mapping[str, Object]:
-    files = [(corpus.VECTORS / f"{entry.path}.json", entry.vector.id) for entry in corpus.read()]
-    return {name: json.loads(path.read_text(encoding="utf-8")) for path, name in files}
-
-
-def _tried(write: Callable[[Object], str], script: Object) -> str:
+def _if_possible(write: Callable[[], str]) -> str:
     try:
-        return write(script)
+        return write()
     except NoVectorError:
         return ""

@@ -1,25 +1,90 @@
-"""Sorts deviations by urgency. Crashes come first, then severe differences, then the most frequent differences."""
+"""Decides how much a failure matters, based on what the official clients read from a server.
+
+``refjs.conform.imitation`` recognises the differences that no client acts on. This module classifies all others.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import re
 from typing import Final
 
-from refjs.conform.deviation import Deviation
-from refjs.conform.reports.contrast import Kind, contrast_of
-from refjs.conform.reports.summary import identity
+from refjs.conform.deviation import Deviation, Severity
+from refjs.conform.reports.contrast import Contrast, Kind, code_of, contrast_of, endpoint, step_of
+from refjs.conform.traces.trace import Restart
 
-_RANKS: Final = {kind: rank for rank, kind in enumerate(Kind)}
-_SEVERE: Final = _RANKS[Kind.MISSING]
-"""Differences whose kind ranks before ``Kind.MISSING`` count as severe, because they affect what a client does next."""
+MEANINGS: Final = {
+    Severity.DATA: "loses or corrupts data",
+    Severity.CLIENTS: "breaks official clients",
+    Severity.APPLICATION: "may matter to an application",
+    Severity.IMITATION: "only imitates nats-server",
+}
+ORDER: Final = {severity: number for number, severity in enumerate(Severity)}
+
+_READ_CODES: Final = frozenset({"10014", "10037", "10039", "10058", "10059", "10071", "10076", "10164"})
+"""The API error codes on which a client's own logic branches, for example to detect a conflict."""
+_STATUS_DIGITS: Final = 3
+_MESSAGE_NOT_FOUND: Final = frozenset({"10037", "404"})
+_NOT_FOUND: Final = frozenset({"10014", "10059"})
+_GETS: Final = ("STREAM.MSG.GET", "DIRECT.GET")
+_DELIVERIES: Final = ("CONSUMER.MSG.NEXT", "subscription")
+_CONTENT: Final = re.compile(r"text|base64|size|header_block|message(\.(data|hdrs|subject))?")
+_LOSS_IF_LOWER: Final = frozenset({"state.messages", "state.last_seq"})
+_READ_FIELDS: Final = re.compile(
+    r"info\.(max_payload|headers|proto|version|nonce|jetstream|auth_required|tls_required)"
+    r"|reply|subject|sub|description|stream|seq|duplicate|success|num_pending|message\.(seq|time)"
+    r"|headers\.Nats-(Stream|Subject|Sequence|Time-Stamp|Pending-\w+|Last-Consumer|Consumer-Stalled|Pin-Id)"
+)
+"""The values that clients use themselves, as opposed to passing them on to the application."""
+_REQUIRED_FIELDS: Final = re.compile(
+    r"config|state|name|stream_name|created|paused|memory|storage|streams|consumers|(limits|api)(\..*)?"
+    r"|state\.(messages|bytes|first_seq|last_seq|consumer_count)|(delivered|ack_floor)\.(consumer|stream)_seq"
+)
+"""The fields without which nats-py cannot decode a response."""
 
 
-def by_urgency(deviations: Sequence[Deviation]) -> list[Deviation]:
-    """Return ``deviations`` sorted with the most urgent first. Missing features come last."""
-    return sorted(deviations, key=_key)
+def severity_of(failure: Deviation) -> Severity:
+    """Return the severity of a single failure."""
+    if failure.imitation is not None:
+        return Severity.IMITATION
+    if failure.missing or failure.fatal:
+        return Severity.CLIENTS
+    contrast, request = contrast_of(failure), endpoint(step_of(failure))
+    if _loses_data(failure, contrast, request):
+        return Severity.DATA
+    return Severity.CLIENTS if _breaks_clients(failure, contrast) else Severity.APPLICATION
 
 
-def _key(deviation: Deviation) -> tuple[bool, bool, bool, int, int, str]:
-    rank = _RANKS[contrast_of(deviation).kind]
-    grave = rank < _SEVERE
-    return not deviation.fatal, deviation.missing, not grave, -deviation.explains, rank, identity(deviation)
+def _loses_data(failure: Deviation, contrast: Contrast, request: str) -> bool:
+    expected, actual = contrast.expected, contrast.actual
+    if contrast.kind is Kind.REFUSED:
+        code, restarted = code_of(str(actual)), any(isinstance(step, Restart) for step in failure.earlier)
+        return (code in _MESSAGE_NOT_FOUND and request in _GETS) or (code in _NOT_FOUND and restarted)
+    field = contrast.members[0] if contrast.members else ""
+    if type(expected) is int and type(actual) is int and field != "size":
+        return actual < expected if field in _LOSS_IF_LOWER else field == "purged" and actual > expected
+    return request in (*_GETS, *_DELIVERIES) and _CONTENT.fullmatch(field) is not None
+
+
+def _breaks_clients(failure: Deviation, contrast: Contrast) -> bool:
+    field = contrast.members[0] if contrast.members else ""
+    match contrast.kind:
+        case Kind.CLOSED | Kind.NO_ANSWER | Kind.REFUSED | Kind.TOO_FEW:
+            return not _expects_rejection(failure)
+        case Kind.ACCEPTED:
+            return code_of(str(contrast.expected)) in _READ_CODES
+        case Kind.OTHER_ERROR:
+            codes = {code_of(str(contrast.expected)), code_of(str(contrast.actual))}
+            return any(code in _READ_CODES or len(code) == _STATUS_DIGITS for code in codes)
+        case Kind.TOO_MANY | Kind.TIMING | Kind.ORDER:
+            return False
+        case Kind.MISSING | Kind.FURTHER | Kind.VALUE:
+            if not field:  # The protocol itself is violated.
+                return not _expects_rejection(failure)
+            is_required = contrast.kind is Kind.MISSING and _REQUIRED_FIELDS.fullmatch(field) is not None
+            return is_required or _READ_FIELDS.fullmatch(field) is not None
+
+
+def _expects_rejection(failure: Deviation) -> bool:
+    """Return whether the server was expected to reject invalid protocol, which no official client sends."""
+    is_error = str(failure.expected).startswith(('"-ERR', '{"$regex": "-ERR', "text matching -ERR"))
+    return failure.place == "(closed)" or (is_error and not str(failure.came).startswith('"-ERR'))

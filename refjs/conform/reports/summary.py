@@ -1,175 +1,233 @@
-"""Builds the one-sentence summary of a deviation and its stable ID."""
+"""Describes a failure in two sentences: what the server did, and what it should have done."""
 
 from __future__ import annotations
 
+import base64
 import re
-from collections.abc import Iterator, Sequence
 from typing import Final
 
 from refjs.conform.deviation import Deviation
+from refjs.conform.frames import text_of
+from refjs.conform.imitation import Imitation
+from refjs.conform.interpreter import NOTHING_RECEIVED
 from refjs.conform.matching import Json
-from refjs.conform.reports.contrast import Contrast, Kind, code_of, contrast_of, endpoint, error_of, short, step_of
-from refjs.conform.traces.trace import Ack, Request, Restart, Step
+from refjs.conform.owned.server import HUNG
+from refjs.conform.reports.contrast import MOMENT, Contrast, Kind, contrast_of, endpoint, error_of, is_read, step_of
+from refjs.conform.reports.steps import capitalised, name_of_step, plain, shown
+from refjs.conform.traces.compare import body_of
+from refjs.conform.traces.trace import Request, Step, Subscribe
 
-_MARK: Final = re.compile(r"(?:%|\{\{u\}\})\.?")
-_FEW: Final = 4
-_SHOWN: Final = 60
-_SETTINGS: Final = 2
-_CREATES: Final = ("STREAM.CREATE", "CONSUMER.CREATE")
-_LOOKS: Final = (".INFO", ".GET", ".LIST", ".NAMES", ".NEXT")
-"""The suffixes of the API endpoints that read state or fetch messages."""
-_KNOWN: Final = frozenset({"name", "stream_name", "subjects", "storage", "durable_name", "ack_policy"})
-"""JSON fields that appear in nearly every request and are therefore omitted from summaries."""
-_DOES: Final = {"publish": "a publish", "ack": "an ack", "subscription": "a subscriber"}
-
-
-def identity(deviation: Deviation) -> str:
-    """Return the ID under which a deviation is listed in reports and baselines.
-
-    The ID is either the ID of the failed vector, or a combination of the violated rule, the request and the kind of
-    difference.
-    """
-    if deviation.vector and deviation.trace is None and deviation.explains == 1 and not deviation.missing:
-        return deviation.vector
-    rule = deviation.rules[0] if deviation.rules else "NO-RULE"
-    if deviation.missing:
-        return f"{rule}:missing"
-    contrast = contrast_of(deviation)
-    about = ",".join(contrast.members[:_FEW])
-    if contrast.kind in {Kind.REFUSED, Kind.OTHER_ERROR}:
-        about = code_of(str(contrast.actual))
-    return ":".join(filter(None, (rule, endpoint(step_of(deviation)), contrast.kind.value, about)))
-
-
-def sentence(deviation: Deviation) -> str:
-    """Return one sentence that contrasts the server's behaviour with the correct behaviour."""
-    if deviation.missing:
-        return f"The server does not support {title_of(deviation) or identity(deviation)}."
-    step = step_of(deviation)
-    if deviation.trace is not None and not deviation.lane:
-        return f"{title_of(deviation).removesuffix('.')}."
-    if step is None and deviation.lane != "-ERR":
-        return f"Vector failed: {title_of(deviation).removesuffix('.')}." if deviation.vector else title_of(deviation)
-    request = _request(step)
-    return plain(_describe_step(request, _before(deviation, step), contrast_of(deviation)))
+_CREATES: Final = ("STREAM.CREATE", "CONSUMER.CREATE", "CONSUMER.DURABLE.CREATE")
+_PULL: Final = "CONSUMER.MSG.NEXT"
+_COUNT: Final = re.compile(r"(\d+): ")
+_BRIEF: Final = re.compile(r'\S+ (?:"NATS/1\.0 ?(?P<status>\d{3}[^\\]*)?(?:[^"\\]|\\.)*" )?(?P<payload>".*)', re.DOTALL)
+"""Matches the one-line summary of a message in a vector's failure."""
+_LITERAL: Final = re.compile(r"text matching ((?:[^\\.*+?|()\[\]]|\\\W)*)")
+"""Matches the description of a regular expression that matches only one text."""
+_PARTS: Final = {
+    "text": "the payload",
+    "base64": "the base64-encoded payload",
+    "size": "the payload size",
+    "reply": "the reply subject",
+    "subject": "the subject",
+    "sub": "the subscription",
+    "description": "the status description",
+    "header_block": "the header block",
+    "headers": "the headers",
+}
+_STORED: Final = {"message.hdrs": ("the header block", "no headers"), "message.data": ("the payload", "no payload")}
+_LAYOUTS: Final = {
+    Imitation.ERROR_DESCRIPTION: "API errors have the right code but another description than in nats-server",
+    Imitation.PROTOCOL_ERROR: "-ERR lines are worded differently than in nats-server",
+    Imitation.STATUS_DESCRIPTION: "Status messages have the right code but another description than in nats-server",
+}
+_SECOND: Final = 1000
 
 
-def title_of(deviation: Deviation) -> str:
-    """Return a deviation's title for display.
+def sentence(failure: Deviation) -> str:
+    """Describe what the server did and what it should have done."""
+    if failure.missing:
+        return f"The server does not support {failure.title}."
+    if failure.fatal:
+        return _crash(failure)
+    if failure.imitation in _LAYOUTS:
+        return f"{_LAYOUTS[failure.imitation]}, such as {shown(failure.came)} instead of {shown(failure.expected)}."
+    step, contrast = step_of(failure), contrast_of(failure)
+    if failure.imitation is Imitation.JSON_LAYOUT or contrast.kind is Kind.ORDER:
+        return f"The response to {name_of_step(step)} has other JSON spacing or field order than in nats-server."
+    text = _of_fields(failure, step, contrast) if contrast.members else _of_outcome(failure, step, contrast)
+    change = _last_change(failure, step)
+    return plain(capitalised(f"after {change}, {text}" if change else text))
 
-    The name prefix placeholder ``%`` is removed from the titles of generated cases. In the titles of built-in vectors,
-    ``%`` is ordinary text.
-    """
-    return deviation.title if deviation.trace is None else plain(deviation.title)
+
+def title_of(failure: Deviation) -> str:
+    """Return the title of the failed test. In a generated title, ``%`` is a placeholder, which is removed."""
+    return failure.title if failure.trace is None else plain(failure.title)
 
 
-def plain(text: str) -> str:
-    """Remove the placeholder for the trace's name prefix from ``text``."""
-    return _MARK.sub("", text)
+def _crash(failure: Deviation) -> str:
+    what = "crashed" if failure.log and not failure.log.startswith(HUNG) else "crashed or hung"
+    steps = [step for step in failure.earlier if not isinstance(step, Subscribe)]
+    if not steps:
+        return f"The server {what}. The request that caused it is not known."
+    return plain(f"The server {what} after {name_of_step(steps[-1])}.")
 
 
-def _describe_step(request: str, before: str, contrast: Contrast) -> str:
-    expected, actual = contrast.expected, contrast.actual
-    names = ", ".join(f"`{name}`" for name in contrast.members[:_FEW])
-    more = len(contrast.members) - _FEW
-    names += f" and {more} more" if more > 0 else ""
-    # A subscription receives messages rather than a response.
-    is_subscriber = request == _DOES["subscription"]
-    response = f"the {request} response" if request.isupper() else f"the response to {request}"
-    response = "the subscriber's message" if is_subscriber else response
+def _last_change(failure: Deviation, step: Step | None) -> str:
+    """Describe the last request or restart that changed the state before a step that reads it."""
+    if step is None or not (is_read(step) or endpoint(step) == _PULL):
+        return ""
+    before = [each for each in failure.earlier if each.at < step.at and not isinstance(each, Subscribe)]
+    changes = [each for each in before if not is_read(each) and not _is_plain_publish(each)]
+    return name_of_step(changes[-1]) if changes and endpoint(changes[-1]) not in _CREATES else ""
+
+
+def _is_plain_publish(step: Step) -> bool:
+    return isinstance(step, Request) and endpoint(step) == "publish" and not step.headers
+
+
+def _of_outcome(failure: Deviation, step: Step | None, contrast: Contrast) -> str:
+    """Describe a difference that concerns a whole message or the connection."""
+    who, expected, actual = name_of_step(step), contrast.expected, contrast.actual
     match contrast.kind:
-        case Kind.CLOSED:
-            what = f" on {request}" if request and not is_subscriber else ""
-            return f"The server unexpectedly closes the connection{what}{before}: {_value(actual)}."
+        case Kind.CLOSED if step is not None or failure.lane == "-ERR":
+            return _closed(failure, step)
         case Kind.NO_ANSWER:
-            nothing = "receives no message" if is_subscriber else "gets no response"
-            return f"{_first(request)} {nothing}{before}; expected {_expected_summary(expected)}."
+            nothing = "received no message" if _receives(step) else "got no response"
+            return f"{who} {nothing}. It should have received {_message(expected)}."
         case Kind.REFUSED:
-            return f"{_first(request)} fails with {actual}{before}, but it should succeed."
-        case Kind.ACCEPTED:
-            return f"{_first(request)} succeeds{before}, but it should fail with {expected}."
-        case Kind.OTHER_ERROR:
-            return f"{_first(request)} fails with {actual}{before}, but the error should be {expected}."
+            should = f"received {_message(expected)}" if _receives(step) else "succeeded"
+            return f"{who} {'got' if _receives(step) else 'failed with'} {actual}. It should have {should}."
+        case Kind.ACCEPTED | Kind.OTHER_ERROR:
+            did = f"failed with {actual}" if contrast.kind is Kind.OTHER_ERROR else "succeeded"
+            if _receives(step):
+                got = f"the error {actual}" if contrast.kind is Kind.OTHER_ERROR else _message(actual)
+                return f"{who} received {got}. It should have received the error {expected}."
+            return f"{who} {did}. It should have failed with {expected}."
         case Kind.TOO_FEW:
-            return f"{_first(request)} gets too few messages{before}; expected {_expected_summary(expected)}."
-        case Kind.TOO_MANY:
-            return f"{_first(request)} gets an unexpected message{before}: {_expected_summary(actual)}."
-        case Kind.MISSING:
-            return f"{_first(response)}{before} lacks {names}; expected {_value(expected)}."
-        case Kind.FURTHER:
-            return f"{_first(response)}{before} unexpectedly includes {names}."
-        case Kind.ORDER:
-            return f"{_first(response)}{before} orders its JSON fields differently from nats-server."
-        case Kind.VALUE:
-            location = names or "the content"
-            return f"In {response}{before}, {location} is {_value(actual)} but should be {_value(expected)}."
+            return f"{who} {_too_few(failure, expected, actual)}"
+        case Kind.TOO_MANY if step is not None or failure.test is None:
+            refusal = error_of(list(failure.reference))
+            should = f"only have been refused with {refusal}" if refusal else "have received nothing more"
+            return f"{who} received {_message(actual)}. It should {should}."
+        case _:
+            return _of_protocol(failure)
 
 
-def _request(step: Step | None) -> str:
-    """Return a short description of a request, including its notable fields and headers."""
-    name = endpoint(step)
-    words = _DOES.get(name, name)
-    if isinstance(step, Ack):
-        return f"an ack `{short(step.text, _SHOWN)}`"
-    if not isinstance(step, Request):
-        return words
-    parts = [*_members(step.json), *(f"{header}: {short(value, _SHOWN)}" for header, value in step.headers.items())]
-    if len(parts) > _FEW:
-        parts = [*parts[:_FEW], "..."]
-    return f"{words} with {', '.join(parts)}" if parts else words
+def _closed(failure: Deviation, step: Step | None) -> str:
+    if failure.lane == "-ERR":
+        return (
+            f"the server sent the protocol errors {shown(list(failure.answer))}, not {shown(list(failure.reference))}."
+        )
+    return f"the server closed the connection after {name_of_step(step)}. It should have responded."
 
 
-def _members(body: Json) -> Iterator[str]:
-    if not isinstance(body, dict):
-        return
-    for name, value in body.items():
-        if name == "config" and isinstance(value, dict):
-            yield from _members(value)
-        elif name not in _KNOWN and value not in ("", None):
-            yield f"{name} {short(value, _SHOWN)}"
+def _too_few(failure: Deviation, expected: Json, actual: Json) -> str:
+    assert isinstance(expected, list)
+    if failure.test is None:
+        return (
+            f"received only {len(failure.answer)} of {len(failure.reference)} messages. It missed {_message(expected)}."
+        )
+    count = _COUNT.match(str(actual[0])) if isinstance(actual, list) and actual else None
+    if count is None:
+        return f"received other messages than expected. It should have received {shown(expected)} in any order."
+    missed = _message(expected[int(count[1]) :])
+    return f"received only {count[1]} of {len(expected)} messages. It missed {missed}."
 
 
-def _before(deviation: Deviation, step: Step | None) -> str:
-    """Describe what preceded a step: the stream or consumer settings, and the last request that changed state."""
-    steps = deviation.earlier if deviation.trace is None else deviation.trace.steps
-    earlier = [each for each in steps if step is None or each.at < step.at]
-    setting = _setting(earlier)
-    if step is None or not endpoint(step).endswith(_LOOKS):
-        return setting
-    changes = [each for each in earlier if not endpoint(each).endswith(_LOOKS)]
-    if not changes or endpoint(changes[-1]) in _CREATES:
-        return setting
-    if isinstance(changes[-1], Restart):
-        return f"{setting} after a {'kill' if changes[-1].kill else 'restart'}"
-    return f"{setting} after {_request(changes[-1])}"
+def _of_protocol(failure: Deviation) -> str:
+    """Describe a step that checks the bytes on a connection, or the state of the connection."""
+    actual = failure.came[0] if isinstance(failure.came, list) and failure.came else failure.came
+    if failure.expected == []:
+        return f"the server sent {_unquoted(actual)}. It should have sent nothing."
+    if failure.place == "(closed)":
+        did = "kept the connection open" if actual == "an open connection" else f"sent {_unquoted(actual)}"
+        return f"the server {did}. It should have closed the connection."
+    if failure.place == "(recv)":
+        did = "sent nothing" if actual == NOTHING_RECEIVED else f"sent {_unquoted(actual)}"
+        did = "closed the connection" if contrast_of(failure).kind is Kind.CLOSED else did
+        return f"the server {did}. It should have sent {_unquoted(failure.expected)}."
+    step = failure.place.strip("()[]0.") or "a request"
+    return f"the step `{step}` ended with {_unquoted(actual)}. It should have ended with {_unquoted(failure.expected)}."
 
 
-def _setting(steps: Sequence[Step]) -> str:
-    """Describe the notable settings of the most recently created stream or consumer."""
-    for step in reversed(steps):
-        if isinstance(step, Request) and endpoint(step) in _CREATES:
-            parts = list(_members(step.json))[:_SETTINGS]
-            if parts:
-                return f" ({endpoint(step).partition('.')[0].lower()} with {' and '.join(parts)})"
-    return ""
+def _of_fields(failure: Deviation, step: Step | None, contrast: Contrast) -> str:
+    """Describe a difference in one field of a message."""
+    field, expected, actual = contrast.members[0], contrast.expected, contrast.actual
+    if contrast.kind is Kind.TIMING:
+        return _of_timing(failure, step, field)
+    if field in _STORED:
+        return _of_stored(failure, field, contrast)
+    where = f"the message for {name_of_step(step)}" if _receives(step) else f"the response to {name_of_step(step)}"
+    if field.startswith("info."):
+        where, field = "INFO", field.removeprefix("info.")
+    name = _PARTS.get(field) or (f"the header `{field[8:]}`" if field.startswith("headers.") else f"`{field}`")
+    if contrast.kind is Kind.MISSING:
+        return f"{where} lacked {name}. It should have been {shown(_only(expected))}."
+    if contrast.kind is Kind.FURTHER:
+        return f"{where} included {name} with the value {shown(_only(actual))}. It should have been absent."
+    return f"{name} was {shown(actual)} in {where}. It should have been {shown(expected)}."
 
 
-def _expected_summary(answer: Json) -> str:
-    """Return a short description of a response."""
-    if isinstance(answer, list) and answer:
-        return _expected_summary(answer[0])
-    error = error_of(answer)
-    if error or not isinstance(answer, dict):
-        return error or _value(answer)
-    for name in ("text", "json"):
-        if name in answer:
-            return _value(answer[name]) if answer[name] else "an empty message"
-    return _value(answer)
+def _of_stored(failure: Deviation, field: str, contrast: Contrast) -> str:
+    has, lacks = _STORED[field]
+    expected, actual = _only(contrast.expected), _only(contrast.actual)
+    if failure.test is not None and contrast.kind is Kind.FURTHER:
+        actual = _decoded(actual)
+    if isinstance(expected, str) and contrast.kind is Kind.MISSING:
+        expected = expected.removeprefix("base64 of ")
+    did, should = (lacks if each is None else f"{has} {shown(str(each).strip())}" for each in (actual, expected))
+    return f"the stored message has {did}. It should have {should}."
 
 
-def _value(value: Json) -> str:
-    return short(value, _SHOWN) if value != "" else "an empty string"
+def _of_timing(failure: Deviation, step: Step | None, field: str) -> str:
+    pairs = zip(MOMENT.findall(str(failure.expected)), MOMENT.findall(str(failure.came)), strict=True)
+    delay = max((int(actual) - int(expected) for expected, actual in pairs), key=abs)
+    amount = f"{abs(delay)} ms" if abs(delay) < _SECOND else f"{round(abs(delay) / _SECOND, 1):g} s"
+    direction = "late" if delay > 0 else "early"
+    is_advisory = any(".advisory." in str(body_of(each).get("type")) for each in failure.reference)
+    what = "the advisory" if is_advisory else f"the message for {name_of_step(step)}"
+    if field == "at":
+        return f"{what} arrived {amount} too {direction}."
+    return f"the time in `{field}` was {amount} too {direction} in {what}."
 
 
-def _first(text: str) -> str:
-    return text[:1].upper() + text[1:]
+def _receives(step: Step | None) -> bool:
+    """Return whether a step gets messages instead of a response."""
+    return step is None or isinstance(step, Subscribe) or endpoint(step) == _PULL
+
+
+def _message(value: Json) -> str:
+    """Describe the first of some messages, which may be recorded messages, patterns or one-line summaries."""
+    if isinstance(value, list):
+        return _message(value[0]) if value else "nothing"
+    if error := error_of(value):
+        return f"the error {error}"
+    if isinstance(value, str) and (brief := _BRIEF.fullmatch(value)):
+        return f"the status {brief['status']}" if brief["status"] else f"the message {_unquoted(brief['payload'])}"
+    if isinstance(value, dict) and ("text" in value or "json" in value):
+        value = value.get("json", value.get("text"))
+    if isinstance(value, str) and re.match(r"\d{3,5}\b ", value):
+        return f"the error {value}"
+    return "a message" if value in ("a message", {}) else f"the message {shown(value)}"
+
+
+def _unquoted(text: Json) -> str:
+    """Format text that a vector's failure holds as a JSON string."""
+    if isinstance(text, str) and text.startswith('"'):
+        return shown(text.strip('"').removesuffix("\\r\\n").replace('\\"', '"'))
+    if isinstance(text, str) and (literal := _LITERAL.fullmatch(text)):
+        return shown(literal[1].replace("\\", ""))
+    return text if isinstance(text, str) else shown(text)
+
+
+def _only(value: Json) -> Json:
+    """Return the value of the single field in a missing or unexpected difference."""
+    return next(iter(value.values())) if isinstance(value, dict) and len(value) == 1 else value
+
+
+def _decoded(value: Json) -> Json:
+    try:
+        return text_of(base64.b64decode(str(value), validate=True))
+    except ValueError:
+        return value

@@ -7,13 +7,17 @@ from typing import Final
 
 import msgspec
 
+from refjs.conform.frames import bytes_of, headers_of
 from refjs.conform.matching import ABSENT
 from refjs.conform.traces.trace import MARK, Ack, Request, Restart, Step, Subscribe
-from refjs.conform.vector import Pub, Repeat, Sub, Vector
+from refjs.conform.vector import Pub, Repeat, Stop, Sub, Vector
 from refjs.conform.vector import Request as VectorRequest
+from refjs.conform.vector import Restart as VectorRestart
 from refjs.conform.vector import Step as VectorStep
 
 _PACE: Final = 12
+_REPEATS: Final = 2000
+"""A repeated payload is cut short, because a report needs to know only that it is large."""
 _ACKS: Final = ("+", "-")
 
 
@@ -33,30 +37,37 @@ def steps_of(vector: Vector) -> Sequence[Step]:
     return [_on_lane(step, renamed) for step in kept]
 
 
+def steps_until(steps: Sequence[Step], index: int) -> Sequence[Step]:
+    """Return those of the converted ``steps`` that come from the vector's steps up to and including ``index``."""
+    return [step for step in steps if step.at <= index * _PACE]
+
+
 def _on_lane(step: Step, renamed: Mapping[str, str]) -> Step:
     """Return ``step`` with its ``lane`` field set to the name of the subscription that receives its responses."""
     lane = renamed.get(str(getattr(step, "lane", "")))
     return msgspec.structs.replace(step, lane=lane) if lane and isinstance(step, Request | Ack) else step
 
 
-def _steps(steps: Sequence[VectorStep], location: str) -> Iterator[Step]:
+def _steps(steps: Sequence[VectorStep], location: str, start: int | None = None) -> Iterator[Step]:
     for number, step in enumerate(steps):
-        lane, at = f"{location}[{number}]", number * _PACE
+        lane, at = f"{location}[{number}]", number * _PACE if start is None else start
         if isinstance(step, Repeat):
-            yield from _steps(step.steps, f"{lane} #1")
-        elif isinstance(step, Pub | VectorRequest):
-            yield _message(step, lane, at)
-        elif isinstance(step, Sub):
-            yield Subscribe(at=at, lane=step.sub, subject=_plain(step.subject), queue=step.queue)
-        elif type(step).__name__ == "Restart":
-            yield Restart(at=at)
+            yield from _steps(step.steps, f"{lane} #1", at)
+        elif isinstance(step, Pub | VectorRequest | Sub):
+            yield as_trace_step(step, lane, at)
+        elif isinstance(step, VectorRestart | Stop) and getattr(step, "config", None) is None:
+            yield Restart(at=at, kill=step.kill)
 
 
-def _message(step: Pub | VectorRequest, lane: str, at: int) -> Step:
-    text = _plain(step.text or "")
-    if step.subject.startswith("{{") and text.startswith(_ACKS):
+def as_trace_step(step: Pub | VectorRequest | Sub, lane: str = "", at: int = 0) -> Step:
+    """Convert one vector step that publishes or subscribes."""
+    if isinstance(step, Sub):
+        return Subscribe(at=at, lane=step.sub, subject=_plain(step.subject), queue=step.queue)
+    text = _plain(step.text or "") * min(step.repeat, _REPEATS)
+    if step.subject.startswith("{{") and not step.subject.startswith("{{u}}") and text.startswith(_ACKS):
         return Ack(at=at, lane=lane, consumer="", nth=0, text=text)
     headers = {name: str(value) for name, value in step.headers.items()}
+    headers |= {name: values[0] for name, values in headers_of(bytes_of(step.header_block or "")).items()}
     body = None if step.json is ABSENT else step.json
     return Request(at=at, lane=lane, subject=_plain(step.subject), headers=headers, json=body, text=text)
 

@@ -1,4 +1,8 @@
-"""Converts a vector to a nats-py program that prints each difference between the actual and expected responses."""
+"""Converts a vector to a nats-py program that does not need refjs, for use in a bug report.
+
+The program prints each difference from the expected responses, and exits with 1 if there is one. It compares only
+literal values, so it cannot show every kind of difference.
+"""
 
 from __future__ import annotations
 
@@ -8,16 +12,21 @@ from base64 import b64decode
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final, TypeAlias
 
+from refjs.conform.deviation import Deviation
 from refjs.conform.matching import Json, is_matcher
 from refjs.conform.reports.as_vector import NoVectorError
 from refjs.conform.reports.as_wire import SAMPLE
+from refjs.conform.reports.contrast import Kind, contrast_of
 
 Object: TypeAlias = Mapping[str, Json]
 
 _VARIABLE: Final = re.compile(r"\{\{([A-Za-z][A-Za-z0-9_]*)\}\}")
 _INDENT: Final = "    "
 _SILENCE: Final = "300ms"
-_CHECKED: Final = ("subject", "headers", "text", "json")
+_CHECKED: Final = ("status", "subject", "headers", "text", "json")
+_UNCHECKED: Final = ("reply", "description", "header_block", "base64", "size", "message.data", "message.hdrs")
+_IMITATION: Final = ("description", "_nats.")
+"""The beginnings of the names of the fields that differ between correct servers."""
 _UNITS: Final = {"ms": 1000, "s": 1, "m": 1 / 60, "h": 1 / 3600}
 
 _BEGINNING: Final = '''\
@@ -32,26 +41,33 @@ import sys
 
 import nats
 
+DIFFERENCES = []
+
 
 def compare(place, expected, got):
-    """Print each difference.  An expected value of ... matches anything."""
+    """Print each difference. An expected value of ... matches anything that is present."""
     if isinstance(expected, dict) and isinstance(got, dict):
-        for name in {{**expected, **got}}:
-            compare(f"{{place}}.{{name}}", expected.get(name, "nothing"), got.get(name, "nothing"))
-    elif expected is not ... and expected != got:
+        for name, value in expected.items():
+            compare(f"{{place}}.{{name}}", value, got.get(name, "nothing"))
+    elif isinstance(expected, list) and isinstance(got, list) and len(expected) == len(got):
+        for index, pair in enumerate(zip(expected, got)):
+            compare(f"{{place}}[{{index}}]", *pair)
+    elif got == "nothing" if expected is ... else expected != got:
+        DIFFERENCES.append(place)
         print(f"{{place}}\\n    got:      {{got!r}}\\n    expected: {{expected!r}}")
 
 
 def check(what, message, expected):
     """Compare a message with what a correct server sends."""
     if message is None:
-        print(f"{{what}}\\n    got:      nothing\\n    expected: {{expected!r}}")
+        compare(what, expected, "nothing")
         return
-    text = message.data.decode("utf-8", "backslashreplace")
-    got = {{"subject": message.subject, "headers": dict(message.headers or {{}}), "text": text}}
+    text, headers = message.data.decode("utf-8", "backslashreplace"), dict(message.headers or {{}})
+    status = int(headers["Status"]) if "Status" in headers else None
+    got = {{"status": status, "subject": message.subject, "headers": headers, "text": text}}
     if "json" in expected:
         got["json"] = json.loads(text) if text.startswith("{{") else text
-    for name, value in expected.items():
+    for name, value in {{"status": None, **expected}}.items():
         compare(f"{{what}}: {{name}}", value, got[name])
 
 
@@ -79,15 +95,22 @@ async def main():
 '''
 _END: Final = """\
     await client.close()
-    print("Done. All differences, if any, are listed above.")
 
 
 asyncio.run(main())
+sys.exit(1 if DIFFERENCES else 0)
 """
 
 
-def program_of(script: Object) -> str:
-    """Return a Python program that performs a vector's steps. Raise ``NoVectorError`` if nats-py cannot perform one."""
+def client_program_of(script: Object, finding: Deviation) -> str:
+    """Return a nats-py program that performs a vector's steps.
+
+    Raises ``NoVectorError`` if nats-py cannot perform a step, or if the program could not show ``finding``.
+    """
+    contrast = contrast_of(finding)
+    is_hidden = contrast.kind in {Kind.FURTHER, Kind.TIMING, Kind.ORDER, Kind.CLOSED} or finding.imitation is not None
+    if is_hidden or finding.fatal or any(field in _UNCHECKED for field in contrast.members):
+        raise NoVectorError("The program cannot show this difference.")
     steps, cleanup = script["steps"], script.get("cleanup", [])
     assert isinstance(steps, list)
     assert isinstance(cleanup, list)
@@ -127,9 +150,6 @@ def _step(step: Object) -> Iterator[str]:
             yield from (f"{_INDENT}{line}" for each in steps for line in _step(each))
         case "wait":
             yield f"await asyncio.sleep({_seconds(str(step['time']))})"
-        case "restart":
-            how = "Kill the server (SIGKILL)" if step.get("kill") else "Stop the server"
-            yield f'input("{how}, start it again, and press Enter. ")'
         case _:
             raise NoVectorError(f"A client library cannot perform this step: {json.dumps(step)}.")
 
@@ -155,24 +175,17 @@ def _silent(step: Object) -> Iterator[str]:
     yield f"for name in {names!r}:"
     yield f"{_INDENT}message = await receive(subscriptions[name], 0.01)"
     yield f"{_INDENT}if message is not None:"
-    yield f'{_INDENT * 2}print(f"{{name}}: got {{message.data!r}}, expected no message")'
+    yield f'{_INDENT * 2}compare(name, "no message", message.data)'
 
 
 def _check(what: str, expected: Object, name: str) -> Iterator[str]:
     """Yield the lines of code that compare a message with a pattern and save values for later steps."""
     described = {facet: _literal(expected[facet]) for facet in _CHECKED if facet in expected}
-    if described and not _is_brief(expected):
-        members = ", ".join(f"{facet!r}: {literal}" for facet, literal in described.items())
-        yield f"check({_text(what)}, {name}, {{{members}}})"
+    members = ", ".join(f"{facet!r}: {literal}" for facet, literal in described.items())
+    yield f"check({_text(what)}, {name}, {{{members}}})"
     for facet, path, variable in _saved(expected):
         where = {"reply": f"{name}.reply", "headers": f"{name}.headers", "subject": f"{name}.subject"}
         yield f"{variable} = {where.get(facet, f'json.loads({name}.data)')}{''.join(f'[{key!r}]' for key in path)}"
-
-
-def _is_brief(expected: Object) -> bool:
-    """Return whether a pattern checks only the presence or absence of an error."""
-    answer = expected.get("json")
-    return expected.keys() <= {"json", "status", "reply"} and isinstance(answer, dict) and "error" in answer
 
 
 def _saved(pattern: Json, path: Sequence[str] = ()) -> Iterator[tuple[str, Sequence[str], str]]:
@@ -237,7 +250,8 @@ def _literal(pattern: Json) -> str:
 
 def _members(value: Json) -> str:
     assert isinstance(value, dict)
-    return f"{{{', '.join(f'{_text(name)}: {_literal(each)}' for name, each in value.items())}}}"
+    fields = (f"{_text(name)}: {_literal(each)}" for name, each in value.items() if not name.startswith(_IMITATION))
+    return f"{{{', '.join(fields)}}}"
 
 
 def _seconds(duration: str) -> float:

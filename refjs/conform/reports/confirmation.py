@@ -1,0 +1,91 @@
+"""Runs the reproduction of each finding before the finding is reported."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import ExitStack, suppress
+from typing import Final
+
+from msgspec.structs import replace
+
+from refjs.conform.access import at_any_port
+from refjs.conform.concurrency import side_by_side
+from refjs.conform.deviation import Deviation, Severity
+from refjs.conform.internal_error import recorded
+from refjs.conform.levels import is_exclusive
+from refjs.conform.link import TargetError
+from refjs.conform.owned import OwnedServer
+from refjs.conform.owned.server_pool import ServerPool
+from refjs.conform.reports.contrast import Kind, contrast_of
+from refjs.conform.reports.results import Results
+from refjs.conform.reports.scripts import test_of
+from refjs.conform.reports.severity import ORDER
+from refjs.conform.reproduction import Result, attempt
+from refjs.conform.traces.trace import has_restarts
+
+_OWN_SERVERS: Final = 3
+"""The number of reproductions that run at the same time if each one starts its own server."""
+_TRIES: Final = 3
+"""The number of runs after which a finding counts as not reproduced. The later runs try the finding's other tests."""
+
+
+def confirmed(findings: Sequence[Deviation], results: Results) -> list[Deviation]:
+    """Run the reproduction of each finding, and return the findings in the same order with ``reproduced`` set.
+
+    Most reproductions share one server. A reproduction runs alone if it could disturb the others, or if it did not show
+    its difference on the shared server. A finding stays unchanged if the server is unreachable.
+    """
+    done = list(findings)
+    shared = [index for index, each in enumerate(done) if not _must_run_alone(each)]
+    with suppress(TargetError), ExitStack() as stack:
+        url = results.url
+        if shared and results.start:
+            url = stack.enter_context(ServerPool(results.start, results.url)).url
+        [tried] = side_by_side(lambda index: _tried(done[index], results, url, None), [(shared, results.jobs)])
+        for index, finding in zip(shared, tried, strict=True):
+            done[index] = finding
+    is_apart = results.start is not None and OwnedServer(results.start, results.url).takes_address
+    url = at_any_port(results.url or "") if is_apart else results.url
+    at_a_time = min(_OWN_SERVERS, results.jobs) if is_apart else 1
+    return side_by_side(lambda finding: _retried(finding, results, url or None), [(done, at_a_time)])[0]
+
+
+def _must_run_alone(finding: Deviation) -> bool:
+    if finding.fatal or contrast_of(finding).kind is Kind.CLOSED:
+        return True
+    if finding.test is not None:
+        return finding.test.need is not None or is_exclusive(finding.test)
+    return finding.trace is not None and has_restarts(finding.trace)
+
+
+def _retried(finding: Deviation, results: Results, url: str | None) -> Deviation:
+    """Try a finding that has not been reproduced yet, first with its own test and then with its other tests."""
+    others = {id(each.test or each.trace): each for each in finding.failures[:0:-1] if each.excused is None}
+    others.pop(id(finding.test or finding.trace), None)
+    candidates = [finding, *(_shown_by(finding, each) for each in reversed(others.values())), finding][:_TRIES]
+    for candidate in candidates if not finding.reproduced else ():
+        tried = _tried(candidate, results, url, results.start)
+        if tried.reproduced:
+            return tried
+        finding = replace(finding, reproduced=tried.reproduced if candidate is candidates[0] else finding.reproduced)
+    return finding
+
+
+def _shown_by(finding: Deviation, failure: Deviation) -> Deviation:
+    """Return ``finding`` with ``failure`` as its main failure."""
+    others = (each for each in finding.failures if each is not failure)
+    return replace(
+        failure, id=finding.id, severity=finding.severity, explains=finding.explains, failures=[failure, *others]
+    )
+
+
+def _tried(finding: Deviation, results: Results, url: str | None, start: str | None) -> Deviation:
+    with recorded(results.errors, f"reproducing {finding.id}"), suppress(TargetError):
+        test = test_of(finding, results.release)
+        if test is not None:
+            result, _, log = attempt(test, url, start)
+            if log is None:
+                return replace(finding, reproduced=result is Result.SHOWN)
+            severity = min(finding.severity, Severity.CLIENTS, key=ORDER.__getitem__)
+            return replace(finding, reproduced=True, fatal=True, log=log, severity=severity)
+    return finding

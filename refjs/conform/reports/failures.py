@@ -1,0 +1,233 @@
+"""Splits failed vectors, differing traces and crashes into failures, each of which is one difference in one test."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Final
+
+from msgspec.structs import replace
+
+from refjs.conform.deviation import Deviation
+from refjs.conform.differences import FieldDifference, exactly, expected_summary, of_message
+from refjs.conform.endpoint import PUBLISH
+from refjs.conform.frames import bytes_of, headers_of, status_of
+from refjs.conform.imitation import Imitation, is_api_response
+from refjs.conform.interpreter import CLOSED, NOTHING_RECEIVED, Failure, step_index
+from refjs.conform.matching import Json
+from refjs.conform.releases import known
+from refjs.conform.reports import rules
+from refjs.conform.reports.contrast import MOMENT, Kind, contrast_of, endpoint
+from refjs.conform.reports.features import feature_in, is_unanswered, name_of_feature
+from refjs.conform.reports.identity import id_of_failure
+from refjs.conform.reports.severity import severity_of
+from refjs.conform.reports.vector_steps import steps_of, steps_until
+from refjs.conform.run import Outcome, Report
+from refjs.conform.traces.builder import Case
+from refjs.conform.traces.run import Finding
+from refjs.conform.traces.trace import MARK, Step, Trace, has_restarts
+from refjs.conform.vector import Expect, Need, Request, Silent
+
+_REPETITION: Final = re.compile(r" #\d+")
+_MESSAGE: Final = re.compile(r"\[(\d+)\]")
+_NEEDS: Final = {None: "", Need.RESTART: "restart", Need.CONFIGURATION: "restart", Need.CLUSTER: "cluster"}
+
+
+def _complete(failure: Deviation) -> Deviation:
+    return replace(failure, id=id_of_failure(failure), severity=severity_of(failure))
+
+
+def _distinct(failures: Iterable[Deviation]) -> list[Deviation]:
+    """Complete the failures of one test, and keep only the first failure with each ID in each kind of request."""
+    found: dict[tuple[str, str], Deviation] = {}
+    for failure in map(_complete, failures):
+        found.setdefault((failure.id, endpoint(failure.step)), failure)
+    return list(found.values())
+
+
+# ------------------------------------------------------------------------------------------------------- vectors
+
+
+def of_vectors(report: Report, cases: Mapping[str, Case]) -> list[Deviation]:
+    """Return the failures of all vectors that check a MUST rule. ``cases`` holds the generated cases by vector ID."""
+    failed = [each for each in report.outcomes if each.failures and each.entry.vector.level == "MUST"]
+    unanswered = any(is_unanswered(failure) for each in failed for failure in each.failures)
+    served = {feature for each in report.outcomes for feature in _served(each)} if unanswered else set()
+    return [
+        failure
+        for outcome in failed
+        for failure in of_outcome(outcome, cases.get(outcome.entry.vector.id), is_served=served.__contains__)
+    ]
+
+
+def of_outcome(outcome: Outcome, case: Case | None = None, *, is_served: Callable[[str], bool]) -> list[Deviation]:
+    """Return the failures of one vector. ``is_served`` tells whether the server ever responded to a feature."""
+    return _distinct(_of_vector(outcome, case, is_served))
+
+
+def _served(outcome: Outcome) -> Iterator[str]:
+    """Yield the features for which a vector got a response."""
+    if outcome.failure is None and outcome.reason:  # The vector was skipped.
+        return
+    steps = steps_of(outcome.entry.vector)
+    if not outcome.failures or outcome.failures[-1].lets_go_on:
+        yield from map(feature_in, steps)
+        return
+    before = steps_until(steps, (step_index(outcome.failures[-1].location) or 0) - 1)
+    yield from (feature_in(step) for step in before if endpoint(step) != PUBLISH)  # A publish may not ask for a reply.
+
+
+def _of_vector(outcome: Outcome, case: Case | None, is_served: Callable[[str], bool]) -> Iterator[Deviation]:
+    vector = outcome.entry.vector
+    steps, token = steps_of(vector), str(outcome.names.get("u", ""))
+    for failure in outcome.failures:
+        step = _step_of(failure, steps)
+        common = Deviation(
+            rules=vector.requirements,
+            title=vector.title,
+            vector=vector.id,
+            test=vector,
+            trace=None if case is None else case.trace,
+            step=step,
+            earlier=steps_until(steps, step_index(failure.location) or 0),
+            lane=failure.location,
+            releases=known(vector.id),
+            needs=_NEEDS[vector.need],
+        )
+        feature = feature_in(step) if is_unanswered(failure) else ""
+        if feature and not is_served(feature):
+            yield replace(common, title=name_of_feature(feature), missing=True)
+            return
+        for difference in failure.differences:
+            location, expected, actual = (_neutral(each, token) for each in difference[:3])
+            yield _with(common, FieldDifference(str(location), expected, actual, difference.imitation))
+        if not failure.differences:
+            expected, actual = (_neutral(each, token) for each in _without_message(failure))
+            answer = [actual] if actual else []
+            yield replace(common, place=f"({failure.step})", expected=expected, came=actual, answer=answer)
+
+
+def _with(common: Deviation, difference: FieldDifference, index: int = 0) -> Deviation:
+    location, expected, actual, imitation = difference
+    place, answer = f"[{index}].{location}", common.answer or [actual]
+    return replace(common, place=place, expected=expected, came=actual, imitation=imitation, answer=answer)
+
+
+def _step_of(failure: Failure, steps: Sequence[Step]) -> Step | None:
+    """Return the request or subscription whose messages a failed vector step checks."""
+    names = getattr(failure.asked, "sub", None)
+    name = names[0] if isinstance(names, list) and len(names) == 1 else names
+    lane = name if isinstance(name, str) and name else _REPETITION.sub(" #1", failure.location)
+    until = steps_until(steps, step_index(failure.location) or 0)
+    return next((step for step in reversed(until) if getattr(step, "lane", None) == lane), None)
+
+
+def _without_message(failure: Failure) -> tuple[Json, Json]:
+    """Return the expected and actual results of a step that did not fail on the content of a message."""
+    step = failure.asked
+    if failure.actual == CLOSED:
+        return failure.expected, failure.actual
+    if isinstance(step, Silent):
+        return [], [failure.actual]
+    if isinstance(step, Expect):
+        return [expected_summary(each) for each in step.messages], [] if failure.actual == "none" else [failure.actual]
+    if isinstance(step, Request) and failure.actual == NOTHING_RECEIVED:
+        return [expected_summary(step.expect)], []
+    return failure.expected, failure.actual
+
+
+def _neutral(value: Json, token: str) -> Json:
+    """Replace the run's unique name prefix in ``value`` with the ``%`` placeholder that traces use."""
+    if isinstance(value, str):
+        return value.replace(token, MARK) if token else value
+    if isinstance(value, list):
+        return [_neutral(each, token) for each in value]
+    if isinstance(value, dict):
+        return {str(_neutral(name, token)): _neutral(each, token) for name, each in value.items()}
+    return value
+
+
+# -------------------------------------------------------------------------------------------------------- traces
+
+
+def of_trace(finding: Finding, case: Case, *, needs: str = "", minimal: bool = True) -> list[Deviation]:
+    """Return the differences in the first message of a trace that differs from the reference."""
+    trace, mismatch = finding.trace, finding.mismatch
+    common = Deviation(
+        rules=case.rules,
+        title=case.title,
+        trace=trace,
+        mismatch=mismatch,
+        minimal=minimal,
+        earlier=trace.steps,
+        lane=mismatch.lane,
+        place=mismatch.place,
+        expected=mismatch.ours,
+        came=mismatch.theirs,
+        reference=finding.ours.get(mismatch.lane, []),
+        answer=finding.theirs.get(mismatch.lane, []),
+        needs=needs,
+    )
+    found = list(_in_message(common))
+    if not found:
+        is_layout = contrast_of(common).kind is Kind.ORDER and is_api_response(_parts(_pair(common)[0]).get("json"))
+        found = [replace(common, imitation=Imitation.JSON_LAYOUT if is_layout else None)]
+    return [_with_rules(each) for each in _distinct(found)]
+
+
+def _pair(failure: Deviation) -> tuple[Json, Json, int]:
+    """Return the expected message, the actual message and their index. A message that does not exist is None."""
+    found = _MESSAGE.match(failure.place)
+    index = int(found[1]) if found else 0
+    expected, actual = (each[index] if index < len(each) else None for each in (failure.reference, failure.answer))
+    return expected, actual, index
+
+
+def _in_message(common: Deviation) -> Iterator[Deviation]:
+    expected, actual, index = _pair(common)
+    if not isinstance(expected, dict) or not isinstance(actual, dict) or contrast_of(common).kind is Kind.TIMING:
+        return
+    wanted, parts = _parts(expected), _parts(actual)
+    if ("json" in wanted) != ("json" in parts):
+        parts.setdefault("json", parts.get("text"))
+    found = of_message({name: exactly(value) for name, value in wanted.items()}, parts, {})
+    harmful = [each for each in found if each.imitation is None]
+    if common.trace is not None and has_restarts(common.trace):
+        # After a restart the comparison accepts some lost state, so only the value that it rejected is certain.
+        path = common.place.partition("].")[2]
+        harmful = [each for each in harmful if each.location.startswith(path) or path.startswith(each.location)]
+    yield from (_with(common, each, index) for each in harmful or found)
+
+
+def _parts(message: Json) -> dict[str, Json]:
+    """Convert a recorded message to the parts that ``of_message`` compares, with all times removed."""
+    timeless = _timeless(message)
+    recorded = timeless if isinstance(timeless, dict) else {}
+    block = bytes_of(str(recorded.get("headers", "")))
+    code, description = status_of(block) or (None, "")
+    headers = {name: ", ".join(values) for name, values in headers_of(block).items()} if block else {}
+    parts = {"status": code, "description": description, "headers": headers}
+    parts |= {name: recorded.get(name, "") for name in ("subject", "reply")}
+    return parts | {name: recorded[name] for name in ("text", "json") if name in recorded}
+
+
+def _timeless(value: Json) -> Json:
+    if isinstance(value, dict):
+        return {name: _timeless(each) for name, each in value.items()}
+    if isinstance(value, list):
+        return [_timeless(each) for each in value]
+    return MOMENT.sub("any time" if MOMENT.fullmatch(value) else "TIME", value) if isinstance(value, str) else value
+
+
+def _with_rules(failure: Deviation) -> Deviation:
+    """Guess the rules for a random trace, and for a case that shrinking has stripped of what its rules are about."""
+    if any(rules.is_related(rule, failure) for rule in failure.rules):
+        return failure
+    return replace(failure, rules=rules.closest_rules(failure) or failure.rules, guessed=True, title="")
+
+
+def of_crash(trace: Trace | None, reason: str, log: str, *, needs: str = "") -> Deviation:
+    """Return the failure for a crash or hang. ``trace`` is None if the trace that caused it is unknown."""
+    steps = () if trace is None else trace.steps
+    crash = Deviation(rules=(), title="", trace=trace, earlier=steps, came=reason, fatal=True, log=log, needs=needs)
+    return _with_rules(_complete(replace(crash, minimal=trace is not None)))

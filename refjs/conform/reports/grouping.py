@@ -1,0 +1,310 @@
+"""Groups failures into findings. Two failures are grouped only if there is evidence that they have one cause.
+
+The first pass links failures of different tests. The second pass attaches each group that never occurs without another
+group in the same test, because it is then a consequence. Every failure remains listed in its finding, together with the
+evidence.
+"""
+
+from __future__ import annotations
+
+import re
+from collections import defaultdict
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
+from functools import cached_property
+from typing import Final, final
+
+from msgspec.structs import replace
+
+from refjs.conform import levels
+from refjs.conform.deviation import Deviation
+from refjs.conform.interpreter import step_index
+from refjs.conform.releases import defects_of
+from refjs.conform.reports import rules
+from refjs.conform.reports.contrast import Kind, contrast_of, is_read, step_of
+from refjs.conform.reports.failures import of_vectors
+from refjs.conform.reports.identity import GENERIC_CODES, Symptom, symptom_of
+from refjs.conform.reports.passes import Passes
+from refjs.conform.reports.settings import Setting, settings_of
+from refjs.conform.reports.severity import ORDER
+from refjs.conform.run import Report
+from refjs.conform.traces.builder import Case
+from refjs.types.profile import RELEASES
+
+SAME_ID: Final = "same rule or settings, and same symptom"
+SAME_RULE: Final = "same rule and symptom"
+SAME_ERROR: Final = "same wrong error"
+NEVER_RIGHT: Final = "no vector got this right"
+CONTAINS: Final = "same symptom, and the test contains a simpler failing test"
+SAME_TRIGGER: Final = "the test contains a minimal failing trace"
+SAME_RELEASES: Final = "same rule, and the same nats-server releases fail it"
+CONSEQUENCE: Final = "occurs only together with the main failure"
+
+_NOT_FOUND: Final = frozenset({"404", "408", "10014", "10037", "10059", "10071"})
+"""Errors that describe the state of the server. They say nothing about how it got into that state."""
+_NUMBER: Final = re.compile(r"\d+")
+
+
+@final
+class _Node:
+    """A failure, its derived properties, and its link in the union-find structure."""
+
+    def __init__(self, failure: Deviation, position: int) -> None:
+        self.failure = failure
+        self.position = position
+        self.symptom = symptom_of(failure)
+        self.test: Hashable = failure.vector or id(failure.trace or failure)
+        main_rules = failure.test.requirements if failure.test else () if failure.guessed else failure.rules
+        self.rule = main_rules[0] if main_rules else ""
+        self.evidence = ""
+        self._parent = self
+
+    @cached_property
+    def settings(self) -> frozenset[Setting]:
+        return frozenset(settings_of(self.failure.earlier))
+
+    @cached_property
+    def kinds(self) -> frozenset[Setting]:
+        return frozenset(each.kind for each in self.settings)
+
+    @property
+    def check(self) -> Symptom:
+        """The symptom without the way in which the server missed the expectation."""
+        if self.symptom.kind in {Kind.ACCEPTED, Kind.OTHER_ERROR}:
+            return self.symptom._replace(kind=Kind.ACCEPTED, actual="")
+        return self.symptom._replace(actual="") if self.symptom.field else self.symptom
+
+    @property
+    def simplicity(self) -> tuple[int, int, int]:
+        """A sort key that puts the simplest test first, and the earliest failure within a test."""
+        return len(self.kinds), len(self.failure.earlier), self.position
+
+    @property
+    def root(self) -> _Node:
+        node = self
+        while node._parent is not node:
+            node._parent = node = node._parent._parent  # noqa: SLF001 (the same class)
+        return node
+
+    def join(self, other: _Node, evidence: str) -> None:
+        """Move this node's group into the group of ``other``."""
+        if self.root is not other.root:
+            self.root._parent = other.root  # noqa: SLF001 (the same class)
+            self.evidence, other.evidence = self.evidence or evidence, other.evidence or evidence
+
+
+def deviations_of(report: Report, cases: Mapping[str, Case]) -> list[Deviation]:
+    """Return the findings of a run of vectors. ``cases`` holds the generated cases by vector ID."""
+    return findings_of(of_vectors(report, cases), report)
+
+
+def findings_of(failures: Sequence[Deviation], report: Report | None = None) -> list[Deviation]:
+    """Group ``failures`` into findings, and return the finding to fix first at the front.
+
+    The failures of one test must be in the order in which they occurred. ``report`` holds the vector verdicts.
+    """
+    nodes = [_Node(failure, position) for position, failure in enumerate(failures)]
+    _join_equal(nodes, lambda node: node.failure.id, SAME_ID)
+    harmful = [node for node in nodes if node.failure.imitation is None and not node.failure.missing]
+    _link_tests(harmful, Passes(report), report)
+    consequences = _attach_consequences(harmful)
+    groups = _grouped(nodes, lambda node: id(node.root))
+    return by_urgency([_finding(group, consequences) for group in groups])
+
+
+def by_urgency(findings: Iterable[Deviation]) -> list[Deviation]:
+    """Sort findings by feature level, then crashes first, then by severity and by the number of failed tests."""
+    return sorted(
+        findings, key=lambda each: (levels.rank(each), not each.fatal, ORDER[each.severity], -each.explains, each.id)
+    )
+
+
+def _grouped(nodes: Iterable[_Node], key: Callable[[_Node], Hashable]) -> list[list[_Node]]:
+    """Group nodes by ``key``, and omit the nodes whose key is None."""
+    groups: defaultdict[Hashable, list[_Node]] = defaultdict(list)
+    for node in nodes:
+        groups[key(node)].append(node)
+    groups.pop(None, None)
+    return list(groups.values())
+
+
+def _join_equal(nodes: Iterable[_Node], key: Callable[[_Node], Hashable], evidence: str) -> None:
+    for first, *others in _grouped(nodes, key):
+        for node in others:
+            node.join(first, evidence)
+
+
+# ---------------------------------------------------------------------------------- evidence across several tests
+
+
+def _link_tests(nodes: Sequence[_Node], passes: Passes, report: Report | None) -> None:
+    specific = [node for node in nodes if node.symptom.expected not in GENERIC_CODES]
+    _join_equal(specific, lambda node: (node.rule, node.check) if node.rule else None, SAME_RULE)
+    _join_equal(nodes, _wrong_error, SAME_ERROR)
+    _join_equal(specific, lambda node: _never_right(node, passes), NEVER_RIGHT)
+    for alike in _grouped(nodes, lambda node: node.symptom if node.symptom.field else node.check):
+        _link_to_simpler(alike, passes)
+    firsts = [first for first, *_ in _grouped(nodes, lambda node: node.test)]
+    _link_to_minimal(firsts)
+    if report is not None and report.profile.version in RELEASES:
+        known = defects_of(report.profile.version)
+        failing = [node for node in firsts if node.failure.vector in known]
+        _join_equal(failing, lambda node: (node.rule, tuple(node.failure.releases)), SAME_RELEASES)
+
+
+def _wrong_error(node: _Node) -> Hashable:
+    """Return a key for failures in which the same request got the same specific, unexpected error."""
+    symptom = node.symptom
+    if symptom.kind == Kind.OTHER_ERROR and not {symptom.expected, symptom.actual} & GENERIC_CODES:
+        return symptom
+    if symptom.kind == Kind.REFUSED and symptom.actual not in _NOT_FOUND:
+        description = str(contrast_of(node.failure).actual) if symptom.actual in GENERIC_CODES else ""
+        return symptom, _NUMBER.sub("", description)
+    return None
+
+
+def _never_right(node: _Node, passes: Passes) -> Hashable:
+    """Return a key for failures that miss a field, error code or protocol line that no passed vector received."""
+    symptom = node.symptom
+    if symptom.kind != Kind.MISSING and not symptom.expected:
+        return None
+    token = _token(node)
+    return (node.check, token) if passes.ran and not passes.received(token) else None
+
+
+def _token(node: _Node) -> str:
+    """Return the expectation that a failure missed, in the form that ``Passes`` uses."""
+    if node.symptom.request == "recv":
+        return str(node.failure.expected)
+    return node.symptom.expected or node.symptom.field.rpartition(".")[2]
+
+
+def _link_to_simpler(alike: Sequence[_Node], passes: Passes) -> None:
+    """Link each failure to the most specific simpler failure with the same symptom whose settings it also uses.
+
+    The values of the settings must be equal too if a passed vector shows that other values work.
+    """
+    simpler: list[tuple[_Node, bool]] = []
+    for node in sorted((each for each in alike if each.failure.earlier), key=lambda each: each.simplicity):
+        for other, any_value in reversed(simpler):
+            if (other.kinds <= node.kinds) if any_value else (other.settings and other.settings <= node.settings):
+                node.join(other, CONTAINS)
+                break
+        else:
+            simpler.append((node, len(alike) > 1 and not passes.received(_token(node), node.kinds)))
+
+
+def _link_to_minimal(firsts: Sequence[_Node]) -> None:
+    """Link each test to the most specific minimal trace that it contains.
+
+    The two must also break the same rule, or have the same values and show the difference in the same object.
+    """
+    minimal = sorted((node for node in firsts if node.failure.minimal and node.kinds), key=lambda node: node.simplicity)
+    for node in firsts:
+        for other in reversed(minimal):
+            same_rule = bool(node.rule) and node.rule == other.rule and other.kinds <= node.kinds
+            same_values = (
+                any(each.value for each in other.settings)
+                and other.settings <= node.settings
+                and _object_of(other) == _object_of(node)
+            )
+            if other is not node and (same_rule or same_values):
+                node.join(other, SAME_TRIGGER)
+                break
+
+
+def _object_of(node: _Node) -> Hashable:
+    """Return a key for the response object, such as a stream's state, that has the wrong field."""
+    parent = node.symptom.field.rpartition(".")[0]
+    return (node.symptom.request, parent) if node.symptom.field and parent != "config" else node.check
+
+
+# ------------------------------------------------------------------------------------------ evidence within a test
+
+
+def _attach_consequences(nodes: Sequence[_Node]) -> set[int]:
+    """Attach each group that is a consequence of another group, and return the positions of the attached failures."""
+    groups = {id(group[0].root): group for group in _grouped(nodes, lambda node: id(node.root))}
+    firsts = {key: {node.test: node for node in reversed(group)} for key, group in groups.items()}
+    simplest = {key: min(group, key=lambda node: node.simplicity).test for key, group in groups.items()}
+    in_test = {each[0].test: [(id(node.root), node) for node in each] for each in _grouped(nodes, lambda n: n.test)}
+    attached: set[int] = set()
+    for key, group in groups.items():
+        own = firsts[key]
+        for other, _ in in_test[group[0].test]:
+            if groups[other][0].root is not group[0].root and own.keys() <= firsts[other].keys():
+                is_inseparable = simplest[other] in own
+                if all(
+                    _follows(node, firsts[other][test], is_inseparable=is_inseparable) for test, node in own.items()
+                ):
+                    for node in group:
+                        node.evidence = CONSEQUENCE
+                    group[0].join(groups[other][0], CONSEQUENCE)
+                    attached |= {node.position for node in group}
+                    break
+    return attached
+
+
+def _follows(node: _Node, cause: _Node, *, is_inseparable: bool) -> bool:
+    """Return whether ``node`` can result from ``cause`` in the same test.
+
+    ``is_inseparable`` is True if even the simplest test that shows ``cause`` also shows ``node``.
+    """
+    if not _is_state(node) or not _is_state(cause):
+        return False
+    if node.failure.lane == cause.failure.lane:
+        return is_inseparable or (node.failure.minimal and _object_of(node) == _object_of(cause))
+    if (step_index(cause.failure.lane) or 0) > (step_index(node.failure.lane) or 0):
+        return False
+    # A wrong response to a request that changes the state shows that the state is wrong from then on.
+    return is_inseparable or not is_read(step_of(cause.failure))
+
+
+def _is_state(node: _Node) -> bool:
+    """Return whether a failure shows wrong state, as opposed to a field that the server does not implement."""
+    field = node.symptom.field
+    if field.startswith(("config.", "info.")):
+        return False
+    return (
+        node.symptom.kind not in {Kind.MISSING, Kind.FURTHER}
+        or node.symptom.request not in {"STREAM", "CONSUMER"}
+        or "." in field
+    )
+
+
+# ------------------------------------------------------------------------------------------------------ findings
+
+
+def _finding(group: Sequence[_Node], consequences: set[int]) -> Deviation:
+    causes = [node for node in group if node.position not in consequences] or list(group)
+    new = [node for node in group if node.failure.excused is None]
+    shown = min(_best([node for node in causes if node.failure.excused is None] or new or causes), key=_clarity)
+    named = min(_best(causes), key=lambda node: (node.simplicity[:2], node.failure.vector, node.position))
+    tests = {node.test: node.failure.explains for node in group}
+    others = (replace(node.failure, evidence=node.evidence) for node in group if node is not shown)
+    return replace(
+        shown.failure,
+        id=named.failure.id,
+        rules=shown.failure.rules if shown.failure.guessed else rules.own_rules(shown.failure),
+        severity=min((node.failure.severity for node in new or group), key=ORDER.__getitem__),
+        explains=sum(tests.values()),
+        seconds=min(node.failure.seconds for node in group),
+        failures=[shown.failure, *others],
+    )
+
+
+def _best(nodes: Sequence[_Node]) -> Iterator[_Node]:
+    """Yield the failures from the most trustworthy kind of test: a crash, a written vector, a minimal trace."""
+
+    def kind(node: _Node) -> tuple[bool, bool, bool]:
+        return not node.failure.fatal, node.failure.trace is not None, not node.failure.minimal
+
+    best = min(map(kind, nodes))
+    return (node for node in nodes if kind(node) == best)
+
+
+def _clarity(node: _Node) -> tuple[object, ...]:
+    """Return a sort key that puts first the failure from which a reader learns the most."""
+    failure = node.failure
+    rank = levels.rank(failure) if failure.trace is None else ()
+    about_rule = bool(node.rule) and rules.names_symptom(node.rule, failure)
+    return rank, not about_rule, node.simplicity[:2], ORDER[failure.severity], node.position

@@ -1,0 +1,120 @@
+"""Turns the results of a run into findings, and decides which findings fail the run."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import replace
+from typing import NamedTuple
+
+from msgspec import structs
+
+from refjs.conform import report
+from refjs.conform.deviation import Deviation, Severity
+from refjs.conform.internal_error import INTERNAL_ERROR, recorded
+from refjs.conform.levels import Level
+from refjs.conform.redaction import Secrets, public_target
+from refjs.conform.reports import baseline
+from refjs.conform.reports.confirmation import confirmed
+from refjs.conform.reports.contrast import ENDINGS
+from refjs.conform.reports.grouping import by_urgency
+from refjs.conform.reports.results import Results
+from refjs.conform.run import IMITATION, Outcome, Report, Verdict
+from refjs.conform.scorecard import Scorecard, scorecard_of
+
+
+class Judgement(NamedTuple):
+    """The findings of a run, sorted into four lists that do not overlap, and the final verdicts of the vectors."""
+
+    target: str
+    new: Sequence[Deviation]
+    """The findings that fail the run, with the one to fix first at the front."""
+    unconfirmed: Sequence[Deviation]
+    """The findings whose reproduction did not show the difference again."""
+    tolerated: Sequence[Deviation]
+    """The findings that only imitate nats-server. The list is empty in strict mode."""
+    excused: Sequence[Deviation]
+    verdicts: Report | None
+    card: Scorecard | None
+    untried: Sequence[str]
+    """One sentence for each kind of test that did not run."""
+    errors: Sequence[Mapping[str, str]]
+    """The internal errors, without secrets."""
+
+    @property
+    def exit_code(self) -> int:
+        """The exit code of the command. A failed vector fails the run even if the failure could not be reproduced."""
+        if self.errors:
+            return INTERNAL_ERROR
+        lacks_level = self.card is not None and self.card.lacks_wanted_level
+        return int(bool(self.new) or lacks_level or any(each.vectors for each in self.unconfirmed))
+
+
+def judge(results: Results, accepted: Mapping[str, str], wanted: Collection[Level], *, strict: bool) -> Judgement:
+    """Group the failures, apply the baseline ``accepted``, and run the reproduction of each new finding.
+
+    ``wanted`` holds the levels that the server must have.
+    """
+    secrets = Secrets.of(results.url, results.start)
+    failures = [redacted(each, secrets) for each in results.failures]
+    findings = [structs.replace(each, failures=[each]) for each in failures]
+    with recorded(results.errors, "grouping the failures"):
+        findings = baseline.findings_under(accepted, failures, results.verdicts)
+    excused = [each for each in findings if each.excused is not None]
+    new = [each for each in findings if each.excused is None]
+    if results.can_reproduce:
+        with recorded(results.errors, "running the reproductions"):
+            new = by_urgency(confirmed(new, results))
+    tolerated = [] if strict else [each for each in new if each.severity is Severity.IMITATION]
+    failing = [each for each in new if strict or each.severity is not Severity.IMITATION]
+    verdicts = results.verdicts and _final_verdicts(results.verdicts, findings, strict=strict)
+    new = [each for each in failing if each.reproduced is not False]
+    return Judgement(
+        target=public_target(results.url, results.start),
+        new=new,
+        unconfirmed=[each for each in failing if each.reproduced is False],
+        tolerated=tolerated,
+        excused=excused,
+        verdicts=verdicts,
+        card=None if verdicts is None else scorecard_of(verdicts, new, wanted),
+        untried=[secrets.redact(each) for each in results.untried],
+        errors=errors_of(results),
+    )
+
+
+def errors_of(results: Results) -> list[dict[str, str]]:
+    """Return the internal errors so far as JSON objects. An error that occurred several times is listed once."""
+    secrets = Secrets.of(results.url, results.start)
+    errors = [*(results.verdicts.errors if results.verdicts else ()), *results.errors]
+    counts, firsts = Counter(each.stack for each in errors), {each.stack: each for each in reversed(errors)}
+    repeats = {stack: f" It occurred {report.counted(count, 'time')}." * (count > 1) for stack, count in counts.items()}
+    return [{"sentence": secrets.redact(f"{firsts[stack]}{repeats[stack]}"), "stack": stack} for stack in counts]
+
+
+def redacted(failure: Deviation, secrets: Secrets) -> Deviation:
+    """Return ``failure`` without any secrets that the server echoed in its responses."""
+    if failure.came in ENDINGS:  # This text comes from refjs, and the kind of failure is derived from it.
+        return failure
+    answer = [secrets.redact_json(each) for each in failure.answer]
+    return structs.replace(failure, came=secrets.redact_json(failure.came), answer=answer)
+
+
+def _final_verdicts(verdicts: Report, findings: Sequence[Deviation], *, strict: bool) -> Report:
+    """Give each failed vector the verdict that follows from the baseline and from strict mode."""
+    failures: dict[str, list[Deviation]] = {}
+    for finding in findings:
+        for failure in finding.failures:
+            failures.setdefault(failure.vector, []).append(failure)
+
+    def final(outcome: Outcome) -> Outcome:
+        found = failures.get(outcome.entry.vector.id)
+        if found is None:
+            return outcome
+        counted = [each for each in found if strict or each.imitation is None]
+        if any(each.excused is None for each in counted):
+            return replace(outcome, verdict=Verdict.FAILED, reason="")
+        if counted:
+            return replace(outcome, verdict=Verdict.EXPECTED, reason=str(counted[0].excused))
+        return replace(outcome, verdict=Verdict.DEVIATES, reason=IMITATION)
+
+    return replace(verdicts, outcomes=[final(each) for each in verdicts.outcomes])

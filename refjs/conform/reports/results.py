@@ -1,0 +1,45 @@
+"""The results of a run or a hunt, before they are grouped into findings."""
+
+from __future__ import annotations
+
+from dataclasses import field
+from typing import final
+
+from refjs.conform.deviation import Deviation
+from refjs.conform.internal_error import InternalError
+from refjs.conform.releases import meant_by
+from refjs.conform.run import Report
+from refjs.lazy_dataclass import dataclass
+
+
+@final
+@dataclass(slots=True, kw_only=True)
+class Results:
+    """Everything that a report describes.
+
+    ``url`` and ``start`` tell how to reach or start the server in order to run the reproductions, of which ``jobs`` run
+    at a time. If both are None, no reproduction is run. ``url`` and ``start`` may contain secrets.
+    """
+
+    url: str | None = None
+    start: str | None = None
+    jobs: int = 8
+    verdicts: Report | None = None
+    failures: list[Deviation] = field(default_factory=list)
+    errors: list[InternalError] = field(default_factory=list)
+    untried: list[str] = field(default_factory=list)
+    """One sentence for each part of a hunt that did not run."""
+    interrupted: bool = False
+
+    @property
+    def can_reproduce(self) -> bool:
+        """Whether there is a usable server for the reproductions, and the user has not asked to stop."""
+        is_spoilt = self.verdicts is not None and (bool(self.verdicts.lost) or self.verdicts.captured)
+        return not self.interrupted and (self.start is not None or (self.url is not None and not is_spoilt))
+
+    @property
+    def release(self) -> str | None:
+        """The release that the user chose instead of the one that the server reports, or else None."""
+        if self.verdicts is None or meant_by(self.verdicts.profile.version) == self.verdicts.profile.checked_as:
+            return None
+        return self.verdicts.profile.checked_as

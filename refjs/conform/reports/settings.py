@@ -1,0 +1,100 @@
+"""Extracts the operations and settings that distinguish a test from a plain create, publish and read."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Iterable, Iterator
+from typing import Final, NamedTuple
+
+from refjs.conform.matching import Json
+from refjs.conform.reports.contrast import endpoint
+from refjs.conform.traces.trace import MARK, Ack, Request, Restart, Step, Subscribe
+
+_OWNERS: Final = {
+    "STREAM.CREATE": "stream",
+    "STREAM.UPDATE": "stream",
+    "CONSUMER.CREATE": "consumer",
+    "CONSUMER.DURABLE.CREATE": "consumer",
+    "CONSUMER.MSG.NEXT": "pull",
+    "publish": "header",
+}
+"""The word under which the fields of a request are listed. A field means the same in a create and in an update."""
+_PLAIN_REQUESTS: Final = frozenset({*_OWNERS, "STREAM.INFO", "CONSUMER.INFO"} - {"STREAM.UPDATE"})
+_PLAIN_FIELDS: Final = frozenset({"name", "stream_name", "durable_name", "storage"})
+_DEFAULTS: Final = (("ack_policy", "explicit"), ("retention", "limits"), ("batch", 1))
+_ENUMS: Final = ("policy", "retention", "discard", "compression")
+_PLAIN_SUBJECT: Final = re.compile(r"[A-Za-z0-9_%{}-]+(\.([A-Za-z0-9_%{}-]+|[*>]))*")
+_LARGE: Final = 1000
+
+
+class Setting(NamedTuple):
+    """A JSON field or header with its value as JSON text. An operation, such as a purge, has only an ``owner``."""
+
+    owner: str
+    name: str = ""
+    value: str = ""
+
+    @property
+    def kind(self) -> Setting:
+        """The setting without its value, unless the value selects a behaviour, as a retention policy does."""
+        return self if self.name.endswith(_ENUMS) else Setting(self.owner, self.name)
+
+
+def settings_of(steps: Iterable[Step]) -> list[Setting]:
+    """Return the distinct operations and settings in ``steps``, in order of first use."""
+    return list(dict.fromkeys(setting for step in steps for setting in _of_step(step)))
+
+
+def _of_step(step: Step) -> Iterator[Setting]:
+    match step:
+        case Request():
+            yield from _of_request(step)
+        case Ack():
+            yield Setting(f"ack {step.text.partition(' ')[0] or '+ACK'}")
+        case Restart():
+            yield Setting("restart")
+            if step.kill:
+                yield Setting("kill")
+        case Subscribe() if step.queue:
+            yield Setting("queue group")
+        case _:
+            pass
+
+
+def _of_request(step: Request) -> Iterator[Setting]:
+    asked = endpoint(step)
+    owner = _OWNERS.get(asked, asked)
+    if asked not in _PLAIN_REQUESTS:
+        yield Setting(asked)
+    yield from (Setting("header", name, _as_text(value)) for name, value in step.headers.items())
+    if asked != "publish":
+        yield from (Setting(owner, name, _as_text(value)) for name, value in fields_of(step.json))
+        if step.text:
+            yield Setting(owner, "body", _as_text(step.text))
+    elif not _PLAIN_SUBJECT.fullmatch(step.subject):
+        yield Setting("publish", "subject", _as_text(step.subject))
+    if len(step.text) > _LARGE:
+        yield Setting("large payload")
+
+
+def fields_of(body: Json, path: str = "") -> Iterator[tuple[str, Json]]:
+    """Yield the path and value of each field in a request, except for names and common defaults."""
+    if not isinstance(body, dict):
+        return
+    for name, value in body.items():
+        if isinstance(value, dict) and (value or name == "config"):
+            yield from fields_of(value, path if name == "config" else f"{path}{name}.")
+        elif not (name in _PLAIN_FIELDS and not path) and (name, value) not in _DEFAULTS and not _is_plain(name, value):
+            yield f"{path}{name}", value
+
+
+def _is_plain(name: str, value: Json) -> bool:
+    """Return whether a field is an ordinary list of subjects in the test's own namespace."""
+    if name != "subjects" or not isinstance(value, list):
+        return False
+    return all(isinstance(each, str) and _PLAIN_SUBJECT.fullmatch(each.replace("{{u}}", MARK)) for each in value)
+
+
+def _as_text(value: Json) -> str:
+    return json.dumps(value, ensure_ascii=False).replace("{{u}}", MARK)

@@ -1,0 +1,211 @@
+"""Describes the steps and the settings of a failed test in plain words."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import Final, assert_never
+
+from refjs.conform import vector
+from refjs.conform.deviation import Deviation
+from refjs.conform.differences import example
+from refjs.conform.interpreter import step_index
+from refjs.conform.matching import Json
+from refjs.conform.report import counted
+from refjs.conform.reports.contrast import endpoint, short
+from refjs.conform.reports.settings import Setting, fields_of, settings_of
+from refjs.conform.reports.vector_steps import as_trace_step
+from refjs.conform.traces.trace import Ack, Confirm, Request, Restart, Step, Subscribe, Trace, Unsubscribe
+
+_MARK: Final = re.compile(r"(?:%|\{\{u\}\})\.(?=[^\s`])|\.(?:%|\{\{u\}\})(?![\w-])|%|\{\{u\}\}")
+_SHOWN: Final = 80
+_FEW: Final = 4
+_PAUSE: Final = 100
+"""A gap of at least this many ms between two steps of a trace is described as a wait."""
+_DURATIONS: Final = ("age", "wait", "window", "expires", "threshold", "heartbeat", "timeout", "ttl", "backoff")
+_UNITS: Final = (("h", 3600 * 10**9), ("min", 60 * 10**9), ("s", 10**9), ("ms", 10**6))
+_ACTIONS: Final = {
+    "STREAM.CREATE": "create stream {0}",
+    "STREAM.UPDATE": "update stream {0}",
+    "STREAM.DELETE": "delete stream {0}",
+    "STREAM.INFO": "get the info of stream {0}",
+    "STREAM.PURGE": "purge stream {0}",
+    "STREAM.MSG.GET": "get a message from stream {0}",
+    "STREAM.MSG.DELETE": "delete a message from stream {0}",
+    "DIRECT.GET": "send a direct get to stream {0}",
+    "CONSUMER.CREATE": "create or update consumer {1} on stream {0}",
+    "CONSUMER.DURABLE.CREATE": "create or update consumer {1} on stream {0}",
+    "CONSUMER.DELETE": "delete consumer {1}",
+    "CONSUMER.INFO": "get the info of consumer {1}",
+    "CONSUMER.MSG.NEXT": "pull from consumer {1}",
+}
+
+
+def plain(text: str) -> str:
+    """Remove the placeholder for a test's unique name prefix from ``text``."""
+    return _MARK.sub("", text)
+
+
+def capitalised(text: str) -> str:
+    """Return ``text`` with its first letter in upper case."""
+    return text[:1].upper() + text[1:]
+
+
+def shown(value: Json) -> str:
+    """Format a value for use in a sentence. A literal string is put in backticks."""
+    if value is None or value == "":
+        return "absent" if value is None else "empty"
+    is_description = isinstance(value, str) and value.startswith(("any ", "at least ", "between ", "one of ", "text "))
+    return f"`{short(value, _SHOWN)}`" if isinstance(value, str) and not is_description else short(value, _SHOWN)
+
+
+def name_of_step(step: Step | None) -> str:
+    """Return a noun phrase for a step, such as ``STREAM.PURGE with keep 1``."""
+    match step:
+        case Request():
+            name = {"publish": "a publish", "CONSUMER.MSG.NEXT": "a pull request"}.get(endpoint(step), endpoint(step))
+            return f"{name or 'an API request'}{_details(step, _FEW)}"
+        case Ack():
+            return f"the ack {shown(step.text or '+ACK')}"
+        case Restart():
+            return "a kill and restart" if step.kill else "a restart"
+        case _:
+            return "a subscriber"
+
+
+def settings_in_words(finding: Deviation) -> str:
+    """List the settings that all failed tests of a finding share, which are the ones that can matter."""
+    shared = [each for each in settings_of(finding.earlier) if each.name]
+    for failure in finding.failures:
+        kinds = {each.kind for each in settings_of(failure.earlier)}
+        shared = [each for each in shared if each.kind in kinds]
+    return plain(", ".join(map(_setting, shared)))
+
+
+def _setting(setting: Setting) -> str:
+    value = int(setting.value) if setting.value.isdecimal() else setting.value.strip('"')
+    return f"{setting.owner} {setting.name} {_value(setting.name, value)}"
+
+
+def _details(step: Request, most: int) -> str:
+    parts = [f"{name}: {short(value, _SHOWN)}" for name, value in step.headers.items()]
+    if endpoint(step) != "publish":
+        parts += [f"{name} {_value(name, value)}" for name, value in fields_of(step.json)]
+        parts += [f"the body {shown(step.text)}"] if step.text else []
+    return f" with {', '.join(parts[:most])}{', ...' if len(parts) > most else ''}" if parts else ""
+
+
+def _value(name: str, value: Json) -> str:
+    if type(value) is int and value > 0 and name.endswith(_DURATIONS):
+        exact = (f"{value // size} {unit}" for unit, size in _UNITS if value % size == 0)
+        return next(exact, f"{value} ns")
+    return short(value, _SHOWN) if value != "" else '""'
+
+
+def steps_in_words(failure: Deviation) -> list[str]:
+    """Return one sentence for each step that leads to a failure."""
+    if failure.test is not None:
+        last = step_index(failure.lane)
+        phrases = list(_of_vector(failure.test.steps[: None if last is None else last + 1]))
+    else:
+        phrases = [] if failure.trace is None else list(_of_trace(failure.trace))
+    return [plain(f"{capitalised(phrase)}.") for phrase in phrases]
+
+
+def _of_trace(trace: Trace) -> Iterator[str]:
+    last = 0
+    for step in trace.steps:
+        if last and step.at - last >= _PAUSE:
+            yield f"wait {step.at - last} ms"
+        last = step.at + (step.takes if isinstance(step, Restart) else 0) or 1
+        yield _of_step(step)
+
+
+def _of_step(step: Step) -> str:
+    match step:
+        case Request():
+            return _of_request(step)
+        case Subscribe():
+            return f"subscribe to {step.subject}" + (f" in queue group {step.queue}" if step.queue else "")
+        case Unsubscribe():
+            return "unsubscribe"
+        case Ack():
+            which = f"delivery {step.nth + 1}" if step.consumer and step.nth >= 0 else "a delivery"
+            return f"reply {shown(step.text or '+ACK')} to {which}"
+        case Confirm():
+            return "reply to the flow control request"
+        case Restart():
+            return "kill the server and start it again" if step.kill else "restart the server"
+        case _:
+            assert_never(step)
+
+
+def _of_request(step: Request) -> str:
+    asked = endpoint(step)
+    if asked == "publish":
+        payload = step.text if step.json is None else step.json
+        what = "a large message" if len(step.text) > _SHOWN else shown(payload) if payload else "an empty message"
+        return f"publish {what} to {step.subject}{_details(step, 2 * _FEW)}"
+    names = [*step.subject.removeprefix(f"$JS.API.{asked}.").split("."), "without a name"]
+    action = _ACTIONS[asked].format(*names) if asked in _ACTIONS else f"request {step.subject}"
+    storage = " in memory" if isinstance(step.json, dict) and step.json.get("storage") == "memory" else ""
+    return f"{action}{storage}{_details(step, 2 * _FEW)}"
+
+
+def _of_vector(steps: Sequence[vector.Step]) -> Iterator[str]:
+    for step in steps:
+        if isinstance(step, vector.Repeat):
+            yield f"repeat {step.times:,} times: {'; '.join(_of_vector(step.steps))}"
+        elif isinstance(step, vector.Pub | vector.Request | vector.Sub):
+            yield _of_step(as_trace_step(step)) + _on(step.on)
+        elif phrase := _of_connection(step) or _of_expectation(step) or _of_server(step):
+            yield phrase
+
+
+def _on(connection: str) -> str:
+    return "" if connection == "c" else f" (connection {connection})"
+
+
+def _of_connection(step: vector.Step) -> str:
+    match step:
+        case vector.Open():
+            return f"open a TCP connection and read INFO{_on(step.on)}"
+        case vector.Connect() if step.options is not None or step.server or step.on != "c":
+            options = "" if step.options is None else f" with {short(dict(step.options), _SHOWN)}"
+            return f"connect{f' to {step.server}' if step.server else ''}{options}{_on(step.on)}"
+        case vector.Close():
+            return f"close the connection{_on(step.on)}"
+        case vector.Send():
+            return f"send {shown(step.text or step.base64 or step.json)}{_on(step.on)}"
+        case vector.Unsub():
+            return f"unsubscribe after {counted(step.max, 'message')}" if step.max else "unsubscribe"
+        case _:
+            return ""
+
+
+def _of_expectation(step: vector.Step) -> str:
+    match step:
+        case vector.Recv():
+            return f"expect {shown(step.text or step.base64 or example(step.line))}{_on(step.on)}"
+        case vector.Closed():
+            return f"expect the server to close the connection{_on(step.on)}"
+        case vector.Expect():
+            return f"expect {counted(len(step.messages), 'message')}"
+        case vector.Silent():
+            return "expect nothing more" + (f" for {step.wait}" if step.wait else "")
+        case vector.Wait() if vector.duration(step.time) >= _PAUSE * 10**6:
+            return f"wait {step.time}"
+        case _:
+            return ""
+
+
+def _of_server(step: vector.Step) -> str:
+    if not isinstance(step, vector.Operation):
+        return ""
+    name = f"server {step.server}" if step.server else "the server"
+    config = getattr(step, "config", None)
+    settings = "" if config is None else f" with the configuration {short(config, 2 * _SHOWN)}"
+    verb = type(step).__name__.lower()
+    if getattr(step, "kill", False):
+        verb = "kill and restart" if isinstance(step, vector.Restart) else "kill"
+    return f"{verb} {name}{settings}"

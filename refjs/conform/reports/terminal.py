@@ -1,0 +1,115 @@
+"""Prints findings in the terminal."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from rich.console import Console
+from rich.text import Text
+
+from refjs.conform.deviation import Deviation
+from refjs.conform.levels import level_of
+from refjs.conform.matching import Json
+from refjs.conform.report import counted, shorten
+from refjs.conform.reports import rules
+from refjs.conform.reports.judgement import Judgement
+from refjs.conform.reports.severity import MEANINGS
+from refjs.conform.reports.steps import plain, settings_in_words, steps_in_words
+from refjs.conform.reports.summary import sentence, title_of
+from refjs.terminal import printable
+
+_LINES_IN_FULL: Final = 36
+"""Without ``--verbose``, findings are printed in full until they have taken this many lines."""
+_IN_BRIEF: Final = 15
+"""Without ``--verbose``, at most this many further findings are printed in one line each."""
+_STEPS: Final = 8
+_LOG_LINES: Final = 12
+_LONGEST: Final = 300
+
+
+def print_in_brief(console: Console, finding: Deviation) -> None:
+    """Print a finding in one line."""
+    console.print(Text.assemble(printable(sentence(finding)), " ", (printable(finding.id), "dim")), soft_wrap=True)
+
+
+def print_findings(console: Console, judged: Judgement, *, verbose: bool) -> None:
+    """Print the findings that fail the run, and summarise the others."""
+    wrong = [each for each in judged.new if not each.missing or each is judged.new[0]]
+    left = _LINES_IN_FULL
+    while wrong and (verbose or left > 0):
+        left -= _print_in_full(console, wrong.pop(0), verbose=verbose)
+    _print_list(console, wrong, _IN_BRIEF)
+    if missing := [each.title for each in judged.new if each.missing]:
+        _print(console, f"The server does not support: {', '.join(missing)}.")
+    if judged.unconfirmed:
+        _print(console, "These differences did not appear again when their tests ran alone:")
+        _print_list(console, judged.unconfirmed, len(judged.unconfirmed) if verbose else _IN_BRIEF // 3)
+    if judged.tolerated:
+        ways = counted(len(judged.tolerated), "way")
+        hint = ":" if verbose else " (--verbose lists them, --strict makes them fail)."
+        _print(console, f"The server differs from nats-server in {ways} that no official client acts on{hint}")
+        for finding in judged.tolerated if verbose else ():
+            print_in_brief(console, finding)
+    if judged.new or judged.excused:
+        excused = f", and {len(judged.excused):,} excused by the baseline" if judged.excused else ""
+        first = f" Fix this one first: {sentence(judged.new[0])}" if len(judged.new) > 1 else ""
+        _print(console, f"{counted(len(judged.new), 'deviation')}{excused}.{first}")
+    for text in judged.untried:
+        _print(console, text, "dim")
+
+
+def _print(console: Console, text: str, style: str = "") -> None:
+    console.print(printable(text), style=style, soft_wrap=True)
+
+
+def _print_list(console: Console, findings: Sequence[Deviation], most: int) -> None:
+    for finding in findings[:most]:
+        print_in_brief(console, finding)
+    if len(findings) > most:
+        _print(console, f"... and {len(findings) - most:,} more (--verbose, --html and --json list them all).", "dim")
+
+
+def _print_in_full(console: Console, finding: Deviation, *, verbose: bool) -> int:
+    """Print a finding with its details, and return the number of lines."""
+    labels = f" ({level_of(finding).value}; {MEANINGS[finding.severity]})"
+    heading = Text.assemble(("DEVIATION ", "bold red"), (printable(finding.id), "bold"), labels)
+    console.print(heading, soft_wrap=True)
+    _print(console, sentence(finding), "bold")
+    lines = [
+        f"  {'' if number else label:9} {line}"
+        for label, values in _details(finding, verbose=verbose)
+        for number, line in enumerate(values)
+    ]
+    console.print("\n".join(map(printable, lines)), soft_wrap=True)
+    return len(lines) + 2
+
+
+def _details(finding: Deviation, *, verbose: bool) -> Iterator[tuple[str, Sequence[str]]]:
+    for rule in finding.rules[:1]:
+        guess = " (found by keyword search)" if finding.guessed else ""
+        yield "rule", [f"{rule}{guess}: {shorten(rules.text_of(rule))}"]
+    if finding.vector:
+        yield "vector", [f"{finding.vector} {'' if finding.missing else title_of(finding)}".rstrip()]
+    steps = [f"{number}. {step}" for number, step in enumerate(steps_in_words(finding), 1)]
+    yield "steps", steps if verbose or len(steps) <= _STEPS else [*steps[:2], "...", *steps[3 - _STEPS :]]
+    if settings := settings_in_words(finding):
+        yield "settings", [shorten(settings)]
+    if finding.fatal:
+        yield "log", finding.log.splitlines()[: None if verbose else _LOG_LINES] or [str(finding.came)]
+    elif not finding.missing:
+        yield "at", [f"{finding.lane} {finding.place}".rstrip()] if finding.vector else []
+        yield "expected", [_shown(finding.expected)]
+        yield "got", [_shown(finding.came)]
+    if finding.also:
+        yield "also", [shorten(", ".join(finding.also))]
+    if finding.explains > 1:
+        known = len({each.vector for each in finding.failures if each.excused is not None})
+        excused = f", of which the baseline excuses {known:,}" if known else ""
+        yield "explains", [f"{finding.explains:,} failed tests{excused}"]
+
+
+def _shown(value: Json) -> str:
+    text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
+    return plain(text if len(text) <= _LONGEST else f"{text[:_LONGEST]}...")

@@ -1,0 +1,161 @@
+"""Runs the reproduction of one finding. The programs in a report call ``reproduce``.
+
+A reproduction is a vector or a trace, together with the symptom to look for. Other differences do not count, so the
+program exits with 0 as soon as this one bug is fixed.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import secrets
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import ExitStack, closing, suppress
+from enum import IntEnum, unique
+from typing import Any, Final, NamedTuple
+
+from refjs.conform import vector
+from refjs.conform.check_server import link_factory, reached
+from refjs.conform.corpus import OTHER_RELEASE, Entry, reason_to_skip
+from refjs.conform.deviation import Deviation
+from refjs.conform.hunting.comparisons import RESTARTING, UNSTRETCHED, Target, is_alive, restarter
+from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, Scheduler, Task, confirm
+from refjs.conform.hunting.scripts import Need
+from refjs.conform.interpreter import VectorRun
+from refjs.conform.link import TargetError
+from refjs.conform.owned import OwnedServer
+from refjs.conform.redaction import Secrets
+from refjs.conform.reports import failures
+from refjs.conform.reports.identity import symptom_of
+from refjs.conform.reports.summary import sentence
+from refjs.conform.run import Outcome, Verdict, probe, token_of
+from refjs.conform.traces import trace
+from refjs.conform.traces.builder import Case
+from refjs.conform.traces.run import Finding
+from refjs.terminal import printable
+from refjs.types.profile import profile
+
+UNREACHABLE: Final = 3
+_DEFAULT_URL: Final = "nats://127.0.0.1:4222"
+_NEEDS_START: Final = (
+    "This reproduction restarts or configures the server. Pass the command that starts it with --start."
+)
+
+
+@unique
+class Result(IntEnum):
+    """The result of a reproduction, which is also the exit code of its program."""
+
+    CORRECT = 0
+    SHOWN = 1
+    UNDECIDED = 2
+
+
+class Attempt(NamedTuple):
+    """The result of one run of a reproduction. ``log`` is the server's output if it crashed, or else None."""
+
+    result: Result
+    text: str
+    log: str | None = None
+
+
+_CORRECT: Final = Attempt(Result.CORRECT, "The server behaves correctly.")
+
+
+def reproduce(test: Mapping[str, Any], arguments: Sequence[str] | None = None) -> int:
+    """Run a reproduction against the server that the command line names, print the result, and return the exit code.
+
+    ``test`` is the value that a report's program embeds. The exit code is 1 if the server shows the difference, 0 if it
+    behaves correctly, 2 if another problem kept the test from deciding, and 3 if the server is unreachable.
+    """
+    parser = argparse.ArgumentParser(description="Check a NATS server for one bug.")
+    parser.add_argument("url", nargs="?", metavar="URL", help=f"the server's address (default: {_DEFAULT_URL})")
+    parser.add_argument("--start", metavar="COMMAND", help="start the server with COMMAND, as in refjs conform run")
+    args = parser.parse_args(arguments)
+    try:
+        result, text, log = attempt(test, args.url or (None if args.start else _DEFAULT_URL), args.start)
+        code = int(result)
+    except TargetError as error:
+        code, text, log = UNREACHABLE, str(error), None
+    lines = Secrets.of(args.url, args.start).redact(f"{text}\n{log or ''}").splitlines()
+    sys.stdout.write("".join(f"{printable(line)}\n" for line in lines))
+    return code
+
+
+def attempt(test: Mapping[str, Any], url: str | None, start: str | None) -> Attempt:
+    """Run a reproduction once. Raise ``TargetError`` if the server is unreachable at the start."""
+    return _of_vector(test, url, start) if "vector" in test else _of_trace(test, url, start)
+
+
+def _judged(test: Mapping[str, Any], found: Sequence[Deviation], *, is_complete: bool) -> Attempt:
+    for failure in found:
+        if list(symptom_of(failure)) == test["symptom"]:
+            return Attempt(Result.SHOWN, sentence(failure))
+    harmful = [each for each in found if each.imitation is None]
+    if is_complete or not harmful:
+        return _CORRECT
+    return Attempt(Result.UNDECIDED, f"The server differs in another way. {sentence(harmful[-1])}")
+
+
+def _of_vector(test: Mapping[str, Any], url: str | None, start: str | None) -> Attempt:
+    script = vector.build(dict(test["vector"]))
+    with reached(url, start) as (connect, pool):
+        if reason := reason_to_skip(script, probe(connect, test.get("release"))):
+            result = Result.CORRECT if reason.startswith(OTHER_RELEASE) else Result.UNDECIDED
+            return Attempt(result, f"The test was skipped: {reason}.")
+        link = connect() if pool is None or script.need is None else pool.connect(script)
+        played = VectorRun(link, {"u": token_of(secrets.token_hex(8))})
+        try:
+            if reason := link.admit(script):
+                return Attempt(Result.UNDECIDED, _NEEDS_START if pool is None else f"The test was {reason}.")
+            played.run(script)
+            log = None if pool is None or not played.failures else pool.crash_log()
+        finally:
+            with suppress(TargetError):
+                link.close_all()
+    outcome = Outcome(Entry("", "", script), Verdict.FAILED, failures=played.failures, names=played.scope)
+    found = failures.of_outcome(outcome, is_served=lambda _: test["symptom"][1] != "missing")
+    last = played.failures[-1] if played.failures else None
+    judged = _judged(test, found, is_complete=last is None or last.lets_go_on)
+    return judged if log is None else Attempt(Result.SHOWN, "The server crashed.", log)
+
+
+def _of_trace(test: Mapping[str, Any], url: str | None, start: str | None) -> Attempt:
+    played = trace.decode(json.dumps(test["trace"]))
+    need, is_crash = Need(test["needs"]), test["symptom"][1] == "crash"
+    if trace.has_restarts(played) and start is None:
+        return Attempt(Result.UNDECIDED, _NEEDS_START)
+    with ExitStack() as stack:
+        server = None if start is None else stack.enter_context(OwnedServer(start, url))
+        address = url or "" if server is None else server.target
+        release = probe(link_factory(address), test.get("release")).checked_as
+        target = Target(address, profile(release), server and restarter(server), strict=bool(test.get("strict")))
+        if is_crash or need is Need.RESTARTS:
+            target = target._replace(factors=UNSTRETCHED if is_crash else RESTARTING)
+        error, finding = "", None
+        try:
+            finding = next(_play(target, played, need), None)
+        except TargetError as failed:
+            error = str(failed)
+        if not is_alive(address):
+            log = None if server is None else server.crash_log()
+            return Attempt(Result.SHOWN, f"The server crashed or hung. {error}".strip(), log)
+    if error:
+        return Attempt(Result.UNDECIDED, error)
+    if finding is None or is_crash:
+        return _CORRECT
+    return _judged(test, failures.of_trace(finding, Case("", "", (), played)), is_complete=False)
+
+
+def _play(target: Target, played: trace.Trace, need: Need) -> Iterator[Finding]:
+    """Play a trace at two speeds, and yield its difference from refjs if both runs have one."""
+    results: list[Finding | None] = []
+
+    def task() -> Task[None]:
+        results.append((yield from confirm(played, (SLOWER, SLOWEST))))
+
+    need = Need.TIME if need is Need.RESTARTS and not trace.has_restarts(played) else need
+    with closing(Scheduler(target.comparison(need))) as scheduler:
+        scheduler.run(iter([task()]))
+    return (each for each in results if each is not None)

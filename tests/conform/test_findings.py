@@ -1,0 +1,296 @@
+"""How failures become findings: their rules, IDs, severities and sentences, and what a baseline excuses."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+import pytest
+from msgspec.structs import replace
+
+from refjs.conform.deviation import Deviation, Severity
+from refjs.conform.reports import baseline
+from refjs.conform.reports.failures import of_crash, of_vectors
+from refjs.conform.reports.grouping import deviations_of, findings_of
+from refjs.conform.reports.steps import settings_in_words, steps_in_words
+from refjs.conform.reports.summary import sentence
+from refjs.conform.run import Report
+from refjs.conform.traces.builder import Case
+from refjs.conform.traces.trace import Trace
+from tests.conform.foreign import HARMFUL, HARMLESS, Change, in_info, in_responses
+from tests.conform.helpers import disguised, failure_of
+from tests.support.stream_scenario import Scenario
+
+_RAW = ["PRO-OPS-*", "PRO-CON-*", "PRO-SUB-*"]
+_LOWER_CASE, _NO_OK = HARMLESS["lower-case errors"], HARMFUL["no +OK"]
+
+
+def _harmful(findings: Sequence[Deviation]) -> list[Deviation]:
+    return [each for each in findings if each.severity is not Severity.IMITATION]
+
+
+def _new(accepted: Mapping[str, str], report: Report) -> list[Deviation]:
+    findings = baseline.findings_under(accepted, of_vectors(report, {}), report)
+    return [each for each in findings if each.excused is None]
+
+
+def _written(tmp_path: Path, report: Report) -> dict[str, str]:
+    baseline.write(tmp_path / "baseline.json", deviations_of(report, {}))
+    return dict(json.loads((tmp_path / "baseline.json").read_text()))
+
+
+def _state(**changes: int) -> Callable[[list[Any]], object]:
+    return lambda heard: heard[0]["json"]["state"].update(changes)
+
+
+def _purged(**body: int) -> Trace:
+    script = Scenario()
+    script.publish(3)
+    script.api("STREAM.PURGE.%S", body)
+    script.api("STREAM.INFO.%S")
+    return script.trace()
+
+
+def _restarted() -> Trace:
+    script = Scenario(storage="file")
+    script.publish(3)
+    script.restart()
+    script.api("STREAM.INFO.%S")
+    return script.trace()
+
+
+# ----------------------------------------------------------------------------------------------------- baselines
+
+
+def test_a_baseline_does_not_hide_another_kind_of_failure(tmp_path: Path) -> None:
+    """A missing +OK is new, whether this release or release 0.2.0 wrote the baseline for lower-case errors."""
+    before, after = disguised(_RAW, _LOWER_CASE), disguised(_RAW, _LOWER_CASE, _NO_OK)
+    for accepted in (_written(tmp_path, before), {"PRO-OPS-011:value": "written by 0.2.0"}):
+        assert _harmful(_new(accepted, before)) == []
+        assert [each.rules[0] for each in _harmful(_new(accepted, after))] == ["PRO-OPS-009"]
+
+
+def test_a_baseline_does_not_hide_the_same_failure_in_another_vector(tmp_path: Path) -> None:
+    """A written baseline names each vector. A bare ID, as a user would copy it, excuses the whole finding."""
+    change = HARMFUL["duplicates not flagged"]
+    one, several = disguised(["STR-DUP-001/1"], change), disguised(["STR-DUP-*"], change)
+    accepted = _written(tmp_path, one)
+    assert _new(accepted, one) == []
+    [finding] = _new(accepted, several)
+    assert finding.vector != "STR-DUP-001/1"
+    assert _new({deviations_of(one, {})[0].id: "known"}, several) == []
+
+
+def test_a_vector_that_was_excused_for_its_wording_still_fails_for_more() -> None:
+    """Release 0.2.0 stopped at ``server_id``, so its entry says nothing about ``max_payload``."""
+    accepted = {"PRO-INF-001/1": "no Go"}
+    assert _new(accepted, disguised(["PRO-INF-001/1"], HARMLESS["another INFO"])) == []
+    [finding] = _new(accepted, disguised(["PRO-INF-001/1"], HARMLESS["another INFO"], HARMFUL["no max_payload"]))
+    assert sentence(finding) == "INFO lacked `max_payload`. It should have been at least 1."
+    assert _new(accepted, disguised(["PRO-INF-001/1"], HARMFUL["no max_payload"])) == []
+
+
+def test_an_old_entry_excuses_a_trace_only_under_its_own_rule() -> None:
+    """The same symptom after a restart is another bug than the one in a purge."""
+    purge, restart = failure_of(_purged(keep=1), _state(messages=3)), failure_of(_restarted(), _state(messages=0))
+    accepted = {"STR-PRG-006:STREAM.INFO:value:state.messages": "known"}
+    assert [each.excused for each in baseline.findings_under(accepted, [purge], None)] == ["known"]
+    assert [each.excused for each in baseline.findings_under(accepted, [restart], None)] == [None]
+    assert [each.excused is None for each in baseline.findings_under(accepted, [purge, restart], None)] == [True, False]
+
+
+def test_another_trace_of_a_known_cause_is_excused_unless_it_is_worse() -> None:
+    """Two hunts find different traces for the same bug."""
+    longer = Scenario(max_msgs=9)
+    longer.publish(3)
+    longer.api("STREAM.PURGE.%S", {"keep": 1})
+    longer.api("STREAM.INFO.%S")
+    known, other = (failure_of(each, _state(messages=3)) for each in (_purged(keep=1), longer.trace()))
+    accepted = {f"{known.id}@trace": "known"}
+    assert [each.excused for each in baseline.findings_under(accepted, [known, other], None)] == ["known"]
+    worse = replace(other, severity=Severity.DATA)
+    assert [each.excused for each in baseline.findings_under(accepted, [known, worse], None)] == [None]
+
+
+# ------------------------------------------------------------------------------------------------ IDs and groups
+
+
+def test_ids_do_not_change() -> None:
+    """Users keep these IDs in their baselines. They do not depend on values, titles or the ranking of rules."""
+    ids = [each.id for each in deviations_of(disguised(["PRO-OPS-009/1", "PRO-OPS-011/1"], _LOWER_CASE, _NO_OK), {})]
+    trace = _purged(keep=1)
+    ids += [failure_of(trace, _state(messages=3)).id]
+    assert ids == ["recv-value-21345e82", "protocol-error-text-6ebdb69f", "stream-state.messages-76e958d7"]
+    assert failure_of(_purged(keep=2), _state(messages=9), Case("a", "b", ("STR-PRG-001",), trace)).id == ids[-1]
+
+
+def test_messages_lost_in_a_restart_are_not_filed_under_a_purge() -> None:
+    """The same wrong field is no evidence of a common cause, but a test that contains a simpler one is."""
+    longer = Scenario(max_msgs=9)
+    longer.publish(3)
+    longer.api("STREAM.PURGE.%S", {"keep": 1})
+    longer.api("STREAM.INFO.%S")
+    lost = [failure_of(trace, _state(messages=0)) for trace in (longer.trace(), _purged(keep=1), _restarted())]
+    findings = findings_of(lost)
+    assert [[each.trace for each in finding.failures] for finding in findings] == [
+        [lost[1].trace, lost[0].trace],
+        [lost[2].trace],
+    ]
+    assert len({each.id for each in findings}) == 2
+
+
+def test_every_failed_vector_is_in_a_finding_that_cites_its_own_rule() -> None:
+    """Several unrelated faults give one finding each, in the order of their levels."""
+    names = ("wrong code for a wrong stream", "no max_payload", "duplicates not flagged", "no +OK")
+    report = disguised(
+        ["PRO-INF-*", "PRO-OPS-009/*", "PRO-CON-*", "STR-DUP-*", "STR-EXP-*"], *map(HARMFUL.__getitem__, names)
+    )
+    findings = deviations_of(report, {})
+    assert {each.rules[0] for each in findings[:2]} == {"PRO-INF-002", "PRO-OPS-009"}
+    assert {each.rules[0] for each in findings[2:]} == {"STR-DUP-001", "STR-EXP-001"}
+    assert len(findings) == len(names)
+    failed = {each.entry.vector.id for each in report.outcomes if each.failure}
+    assert {vector for each in findings for vector in each.vectors} == failed
+
+
+def test_another_server_id_cites_the_rule_of_its_vector() -> None:
+    """Text similarity used to outrank the vector's own rules."""
+    report = disguised(["PRO-INF-*"], Change(in_info(lambda info: {**info, "server_id": ""})))
+    assert [each.rules[0] for each in deviations_of(report, {})] == ["PRO-INF-002"]
+
+
+def test_an_extra_field_does_not_make_the_right_values_wrong() -> None:
+    """A counter in a repeated step is compared with its value at that step, not with its last value."""
+    change = Change(in_responses(lambda value: {**value, "duplicate": True} if value.get("seq") == 1 else None))
+    assert {each.place for each in of_vectors(disguised(["STR-LIM-00[12]/*"], change), {})} == {"[0].json"}
+    report = disguised(["STR-DUP-*", "STR-LIM-00[12]/*"], HARMLESS["explicit defaults"])
+    [finding] = deviations_of(report, {})
+    assert (finding.severity, finding.came) == (Severity.IMITATION, {"duplicate": False})
+
+
+def test_reworded_errors_are_one_finding() -> None:
+    """They have one cause, whatever their codes are."""
+    [finding] = deviations_of(disguised(["ERR-100[0-5]*"], HARMLESS["wording"]), {})
+    assert finding.severity is Severity.IMITATION
+    assert finding.explains > 5
+
+
+def test_a_random_trace_cites_a_rule_only_as_a_guess() -> None:
+    """So does a generated case that has been shrunk to something that its own rule is not about."""
+    trace = _purged(keep=1)
+    for rules in ((), ("CON-PAU-001",)):
+        failure = failure_of(trace, _state(messages=3), Case("", "", rules, trace))
+        assert (failure.rules[0], failure.guessed) == ("STR-PRG-006", True)
+    assert not failure_of(trace, _state(messages=3), Case("", "", ("STR-PRG-006",), trace)).guessed
+
+
+# ---------------------------------------------------------------------------------------- severity and sentences
+
+
+def _stored() -> Trace:
+    script = Scenario()
+    script.publish(text="x")
+    script.api("STREAM.MSG.GET.%S", {"seq": 1})
+    return script.trace()
+
+
+def _wrong_pin() -> Trace:
+    script = Scenario()
+    script.consumer(priority_groups=["g"], priority_policy="pinned_client")
+    script.pull(body={"batch": 1, "id": "nobody"})
+    return script.trace()
+
+
+def _advised() -> Trace:
+    script = Scenario()
+    script.listen("events", "$JS.EVENT.ADVISORY.STREAM.DELETED.>")
+    script.wait(3000)
+    script._builder.request("", "$JS.API.STREAM.DELETE.%S")
+    return script.trace()
+
+
+def _earlier(heard: list[Any]) -> None:
+    heard[0]["at"] = f"@{int(heard[0]['at'][1:]) - 2000}"
+
+
+_KEPT_TOO_MANY = (
+    "After STREAM.PURGE with keep 1, `state.messages` was 3 in the response to STREAM.INFO. It should have been 1."
+)
+_NOT_REFUSED = (
+    "A pull request with id nobody received the message `a`. It should only have been refused with 400 Bad Request -"
+    " Priority Group missing."
+)
+_GONE = {"error": {"code": 404, "err_code": 10059, "description": "stream not found"}}
+
+
+@pytest.mark.parametrize(
+    ("trace", "edit", "severity", "words"),
+    [
+        (
+            _purged(keep=1),
+            _state(messages=3),
+            Severity.APPLICATION,
+            _KEPT_TOO_MANY,
+        ),
+        (
+            _restarted(),
+            lambda heard: heard[0].update(json=_GONE),
+            Severity.DATA,
+            "After a restart, STREAM.INFO failed with 10059 stream not found. It should have succeeded.",
+        ),
+        (
+            _purged(keep=1),
+            lambda heard: heard[0]["json"]["state"].pop("bytes"),
+            Severity.CLIENTS,
+            "After STREAM.PURGE with keep 1, the response to STREAM.INFO lacked `state.bytes`. It should have been 29.",
+        ),
+        (
+            _stored(),
+            lambda heard: heard[0]["json"]["message"].update(hdrs="NATS/1.0 503\r\n\r\n"),
+            Severity.DATA,
+            "The stored message has the header block `NATS/1.0 503`. It should have no headers.",
+        ),
+        (
+            _wrong_pin(),
+            lambda heard: heard.append({"at": "@90", "subject": "%.a", "text": "a"}),
+            Severity.APPLICATION,
+            _NOT_REFUSED,
+        ),
+        (_advised(), _earlier, Severity.APPLICATION, "The advisory arrived 2 s too early."),
+        (_stored(), list.clear, Severity.CLIENTS, None),
+    ],
+)
+def test_a_failure_is_rated_and_described(
+    trace: Trace, edit: Callable[[list[Any]], object], severity: Severity, words: str | None
+) -> None:
+    """The sentence says what happened and what should have happened, without internal names or encodings."""
+    failure = failure_of(trace, edit)
+    assert failure.severity is severity
+    assert sentence(failure) == words or (words is None and "got no response" in sentence(failure))
+
+
+def test_a_crash_comes_first_in_its_level() -> None:
+    """It is followed by lost data, and then by smaller differences."""
+    found = [failure_of(_purged(keep=1), _state(messages=3)), failure_of(_restarted(), _state(messages=0))]
+    crash = of_crash(_purged(seq=1), "", "The process exited with code 2.")
+    assert [each.id for each in findings_of([*found, crash])] == [crash.id, found[1].id, found[0].id]
+    assert sentence(crash) == "The server crashed after STREAM.INFO."
+    assert sentence(replace(crash, log="")) == "The server crashed or hung after STREAM.INFO."
+
+
+def test_steps_and_settings_are_in_plain_words() -> None:
+    """Durations have units, and names have no placeholders."""
+    script = Scenario(max_age=90 * 10**9)
+    script.publish(headers={"Nats-Msg-Id": "1"})
+    script.wait(500)
+    script.api("STREAM.INFO.%S")
+    failure = failure_of(script.trace(), _state(messages=0))
+    assert steps_in_words(failure) == [
+        "Create stream S in memory with max_age 90 s.",
+        "Publish `x` to a with Nats-Msg-Id: 1.",
+        "Wait 515 ms.",
+        "Get the info of stream S.",
+    ]
+    assert settings_in_words(failure) == "stream max_age 90 s, header Nats-Msg-Id 1"
