@@ -257,7 +257,11 @@ def read_permissions(body: Fields) -> Permissions:
     if body.has("resp"):
         resp = body.object("resp")
         responses = ResponseRule(resp.number("max") or 1, resp.number("ttl") or 2 * MINUTE)
-    return Permissions(_rule(body.object("pub")), _rule(body.object("sub")), responses)
+    publish = _rule(body.object("pub"))
+    # An explicitly empty allow list forbids all publishing, but only beside a deny list (PRO-AUT-011).
+    if publish.deny and not publish.allow and responses is None and body.object("pub").kind_of("allow") == "array":
+        publish = SubjectRule(None, (*publish.deny, ">"))
+    return Permissions(publish, _rule(body.object("sub")), responses)
 
 
 def _rule(body: Fields) -> SubjectRule:

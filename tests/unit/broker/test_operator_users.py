@@ -227,6 +227,16 @@ def test_an_account_has_permissions_for_those_without() -> None:
     assert allowed(world, *someone(world, sub={"deny": ["x"]}), ["d", "e"]) == ["d", "e"]
 
 
+@pytest.mark.req("PRO-AUT-011")
+def test_an_empty_allow_list_beside_a_deny_list_forbids_publishing() -> None:
+    """The rule holds for a user's own permissions and for an account's defaults, but not without a deny list."""
+    world, rule = World(), {"allow": [], "deny": ["d"]}
+    assert allowed(world, *someone(world, pub=rule), ["d", "e"]) == []
+    assert allowed(world, *someone(world, pub={"allow": []}), ["d", "e"]) == ["d", "e"]
+    world = World(default_permissions={"pub": rule})
+    assert allowed(world, *someone(world), ["d", "e"]) == []
+
+
 @pytest.mark.req("PRO-PRM-009")
 @pytest.mark.parametrize(
     ("side", "entry", "fault"),
