@@ -32,7 +32,7 @@ def fill(server: Control, storage: str) -> None:
                 pass
 
 
-def report(name: str, action: Callable[[], Control | None]) -> None:
+def report(name: str, action: Callable[[], object]) -> None:
     """Print the median real time and CPU time of ``action``, and delete each server that it creates."""
     real, cpu = [], []
     for _ in range(_ROUNDS):
@@ -40,7 +40,7 @@ def report(name: str, action: Callable[[], Control | None]) -> None:
         created = action()
         real.append(time.perf_counter() - began[0])
         cpu.append(time.process_time() - began[1])
-        if created is not None:
+        if isinstance(created, Control):
             created.delete()
     print(f"{name:<44}{statistics.median(real) * 1000:8.1f} ms{statistics.median(cpu) * 1000:8.1f} ms of CPU")
 
@@ -57,7 +57,7 @@ def main() -> None:
                 server.snapshot("full")
             with hub.create(snapshot="full") as server:
                 assert sum(each["messages"] for each in server.overview()["streams"]) == MESSAGES
-                report(f"restore, {storage} storage", lambda: server.restore("full") and None)
+                report(f"restore, {storage} storage", lambda: server.restore("full"))
 
 
 if __name__ == "__main__":

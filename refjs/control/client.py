@@ -38,6 +38,14 @@ def _checked(reply: Json) -> Json:
     return reply
 
 
+def _is_in_event_loop() -> bool:
+    try:
+        asyncio.get_running_loop()
+    except RuntimeError:
+        return False
+    return True
+
+
 def read_file(path: str | os.PathLike[str]) -> bytes:
     """Return the content of a snapshot file. Raise ``ControlError`` if the file cannot be read."""
     try:
@@ -101,6 +109,9 @@ class Control(_Client):
 
     def call(self, operation: str, /, **fields: object) -> Json:
         """Perform an operation and return its reply."""
+        if operation in ("advance", "next") and _is_in_event_loop():
+            how = f"use the fixture refjs_async, or write await server.aio.{operation}(...)"
+            raise ControlError(f"a blocking {operation} would stop the event loop that the NATS clients need; {how}")
         return _checked(self._send(operation, fields).result())
 
     def create(self, **fields: object) -> Control:

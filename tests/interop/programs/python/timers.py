@@ -228,7 +228,7 @@ async def idle_consumer_is_deleted(t: Test) -> object:
 @case(30_000)
 async def kv_watch_after_a_week(t: Test) -> object:
     bucket = await t.js.create_key_value(bucket=t.name)
-    watcher = await bucket.watchall()
+    watcher: Any = await bucket.watchall()
     await watcher.updates()
     await t.advance(7 * DAY)
     await bucket.put("k", b"new")

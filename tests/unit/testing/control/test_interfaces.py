@@ -161,7 +161,7 @@ def test_logins_permissions_and_websockets_are_checked(tmp_path: Path) -> None:
         assert b"Permissions Violation" in first_reply(server.url, login % b"b" + request)
         with open_websocket(local.hub.server.ports()["websocket"][0], proxy=None) as page:
             page.send(login % b"a" + request)
-            assert b"any web page can open a WebSocket" in next(bytes(each) for each in page if b"MSG" in each)  # type: ignore[arg-type,operator]
+            assert b"any web page can open a WebSocket" in next(bytes(each) for each in page if b"MSG" in each)  # type: ignore[arg-type]
         assert not server.status()["frozen"]
         assert connect(server.url.replace("//", "//a:p@")).freeze()
         assert server.status()["frozen"]

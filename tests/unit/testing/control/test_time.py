@@ -201,6 +201,14 @@ def test_an_impossible_time_changes_nothing(refjs_sync: Control, fields: dict[st
     assert refjs_sync.now() == START
 
 
+@coroutine
+async def test_a_blocking_advance_is_refused_in_a_coroutine(refjs_sync: Control) -> None:
+    """A call that would block the clients' event loop fails, instead of giving a wrong result."""
+    with pytest.raises(ControlError, match="use the fixture refjs_async"):
+        refjs_sync.advance("1h")
+    assert refjs_sync.now() == START
+
+
 def test_python_values_are_converted(refjs_sync: Control) -> None:
     """A ``timedelta`` is a duration, and a ``datetime`` is a time."""
     refjs_sync.advance(timedelta(days=1, microseconds=1))
