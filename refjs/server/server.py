@@ -229,6 +229,8 @@ class Server:
         before, self.options = self.options, options
         if self._leafnodes is not None:
             self._leafnodes.reload(options.leafnodes or LeafConfig(), self._node)
+            running = self.broker.options
+            running.leaf = replace(running.leaf, tls_verify=self._leafnodes.options().tls_verify)
         limits, node = options.limits, self._node
         node.reconfigure(limits, stalls=not options.no_fast_producer_stall, tracer=self._tracer())
         node.turn(

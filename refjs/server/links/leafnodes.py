@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-from dataclasses import replace
 from typing import Final, final
 
 from refjs.account.config import GLOBAL, AccountConfig, SecurityConfig, UserConfig
@@ -108,8 +107,6 @@ class LeafNodes:
     def reload(self, config: LeafConfig, node: EventLoop) -> None:
         """Load the certificates again, and start or stop connecting to changed remotes (CFG-RLD-004)."""
         self._config, self._tls = config, _settings(config)
-        options = node.broker.options
-        options.leaf = replace(options.leaf, tls_verify=self.options().tls_verify)
         self._run_remotes(node)
 
     def _run_remotes(self, node: EventLoop) -> None:
