@@ -9,7 +9,7 @@ import pytest
 
 from refjs.conform import corpus
 from refjs.conform.endpoint import endpoint_of
-from refjs.conform.families.needs import needed_level
+from refjs.conform.families.needs import applies_to, needed_level
 from refjs.conform.hunting.causes import Cause, Causes
 from refjs.conform.hunting.command import duration
 from refjs.conform.hunting.scheduler import Comparison, Scheduler
@@ -22,6 +22,7 @@ from refjs.conform.traces.run import Finding, play_here
 from refjs.conform.traces.stream_traces import depends_on_time, stream_trace
 from refjs.conform.traces.trace import Trace
 from refjs.types.profile import DEFAULT, Profile, profile
+from tests.support.stream_scenario import Scenario
 
 
 class BetweenReleases(Comparison):
@@ -89,6 +90,13 @@ def test_random_traces_use_only_the_features_of_the_release() -> None:
     old = profile("2.10.25")
     assert any(needed_level(case.trace) for case in islice(at_random(Need.TIME, 1), 10))
     assert not any(needed_level(case.trace) for case in islice(at_random(Need.TIME, 1, old), 3))
+
+
+@pytest.mark.parametrize(("limit", "applies"), [(-1, True), (-2, False)])
+def test_old_releases_are_not_blamed_for_keeping_a_negative_limit(limit: int, *, applies: bool) -> None:
+    """nats-server began to replace such limits by their defaults in 2.12, which was an intended change."""
+    trace = Scenario(max_msgs=limit).trace()
+    assert (applies_to(trace, profile("2.11.0")), applies_to(trace, profile("2.12.0"))) == (applies, True)
 
 
 def test_vectors_that_need_no_operator_come_first() -> None:

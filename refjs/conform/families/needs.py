@@ -7,7 +7,8 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from refjs.conform.matching import Json
-from refjs.conform.traces.trace import Request, Trace
+from refjs.conform.traces.trace import Request, Step, Trace
+from refjs.types.profile import Profile
 
 _LEVELS: Final[Mapping[str, int]] = {
     "allow_msg_ttl": 1,
@@ -63,6 +64,39 @@ _REPEATED: Final = 4
 _CUTS: Final = re.compile(r"\{\{\s*(left|right)\(", re.IGNORECASE)
 _CUTTING: Final = 5
 """The API level that introduced the subject transform functions ``left`` and ``right``."""
+
+
+_NORMALISING: Final = 2
+"""The API level since which a negative limit is replaced by its default. No profile imitates the older handling."""
+_UNLIMITED_AT_MINUS_ONE: Final = frozenset(
+    {"max_msgs", "max_bytes", "max_msgs_per_subject", "max_msg_size", "max_consumers", "max_deliver", "max_ack_pending"}
+)
+_CONFIGURES: Final = (
+    "$JS.API.STREAM.CREATE.",
+    "$JS.API.STREAM.UPDATE.",
+    "$JS.API.CONSUMER.CREATE.",
+    "$JS.API.CONSUMER.DURABLE.",
+)
+_CONSUMER_LIMITS: Final = frozenset(
+    {"max_waiting", "max_batch", "max_bytes", "max_expires", "inactive_threshold", "idle_heartbeat"}
+)
+
+
+def applies_to(trace: Trace, profile: Profile) -> bool:
+    """Return whether ``profile`` describes how its release is meant to respond to everything in ``trace``."""
+    if needed_level(trace) > profile.api_level:
+        return False
+    return profile.api_level >= _NORMALISING or not any(map(_has_negative_limit, trace.steps))
+
+
+def _has_negative_limit(step: Step) -> bool:
+    if not isinstance(step, Request) or not step.subject.startswith(_CONFIGURES):
+        return False
+    limits = _CONSUMER_LIMITS if step.subject.startswith("$JS.API.CONSUMER.") else frozenset[str]()
+    return any(
+        isinstance(value, int) and value < 0 and (name in limits or (name in _UNLIMITED_AT_MINUS_ONE and value != -1))
+        for name, value in _members(step.json)
+    )
 
 
 def needed_level(trace: Trace) -> int:

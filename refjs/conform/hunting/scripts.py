@@ -11,7 +11,7 @@ from random import Random
 from typing import Final
 
 from refjs.conform.families import cases
-from refjs.conform.families.needs import needed_level
+from refjs.conform.families.needs import applies_to
 from refjs.conform.hunting.symptoms import features
 from refjs.conform.traces.builder import Case, needs_time
 from refjs.conform.traces.consumer_traces import consumer_trace
@@ -72,7 +72,7 @@ def at_random(need: Need, seed: int, profile: Profile = DEFAULT) -> Iterator[Cas
     untested pairs of features, such as request fields and headers, is selected.
     """
     met: set[frozenset[str]] = set()
-    drawn = (trace for trace in _random_traces(need, seed) if needed_level(trace) <= profile.api_level)
+    drawn = (trace for trace in _random_traces(need, seed) if applies_to(trace, profile))
     while True:
         choices = [(_meetings(trace), trace) for trace in islice(drawn, _GENERATED)]
         meetings, trace = max(choices, key=lambda choice: len(choice[0] - met))
