@@ -57,5 +57,5 @@ def test_who_asks_is_told_as_far_as_it_is_shared(servers: Servers) -> None:
     ours, theirs = play_both(servers, _SHARED, scene, pause=0.03)
 
     assert ours == theirs
-    assert not any('"user":"b"' in note for note in ours)
-    assert any('"user":"c"' in note for note in ours)
+    assert not any('"user":"b"' in note or '"name":"n-b"' in note for note in ours)
+    assert any('"name":"n-c"' in note for note in ours)
