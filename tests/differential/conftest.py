@@ -35,7 +35,9 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
         markers = [*(case.marks if case else ()), *metafunc.definition.iter_markers(), pytest.mark.layouts.mark]
         marker = next(each for each in markers if each.name == "layouts")
         ci = marker.kwargs.get("ci", "")
-        layouts = chosen(metafunc.definition.name + ("" if case is None else case.id), marker.args or FAMILIES, ci)
+        layouts = chosen(
+            metafunc.definition.name + ("" if case is None else case.id), marker.args or FAMILIES, **marker.kwargs
+        )
         metafunc.parametrize("layout", [pytest.param(each, id=each.name, marks=marks_of(each, ci)) for each in layouts])
         expanded += metafunc._calls
     metafunc._calls = expanded

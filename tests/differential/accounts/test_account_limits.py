@@ -11,7 +11,7 @@ import pytest
 from tests.differential.layouts.pool import Servers, connected
 from tests.support.requester import Json
 
-pytestmark = pytest.mark.peer
+pytestmark = [pytest.mark.peer, pytest.mark.layouts(alternate=True)]
 
 Step: TypeAlias = tuple[str, bytes, bytes]
 

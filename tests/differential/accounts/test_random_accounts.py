@@ -36,6 +36,7 @@ _mappings = st.builds(
     ),
 )
 @pytest.mark.long
+@pytest.mark.layouts(alternate=True)
 def test_random_accounts(
     servers: Servers,
     security: SecurityConfig,

@@ -103,6 +103,7 @@ def steps(random: Random) -> tuple[Step, ...]:
 @pytest.mark.req(
     "PRO-CON-001", "PRO-CON-009", "PRO-CON-011", "PRO-AUT-001", "PRO-AUT-003", "PRO-AUT-007", "PRO-LOG-002"
 )
+@pytest.mark.layouts(alternate=True)
 @pytest.mark.parametrize("name", CONFIGS)
 def test_random_logins(servers: Servers, name: str) -> None:
     """Whatever they say, clients get the same from both servers, and both operators read the same."""

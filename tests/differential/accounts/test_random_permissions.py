@@ -96,6 +96,7 @@ def script(seed: int) -> Script:
 
 @pytest.mark.peer
 @pytest.mark.req("PRO-PRM-001", "PRO-PRM-002", "PRO-PRM-003", "PRO-PRM-004", "PRO-PRM-005", "PRO-PRM-006")
+@pytest.mark.layouts(alternate=True)
 @pytest.mark.parametrize("seed", range(8))
 def test_random_users_under_random_permissions(servers: Servers, seed: int) -> None:
     """Whatever they may and whatever they try, everybody gets the same from both servers."""

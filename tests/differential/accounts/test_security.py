@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from tests.differential.accounts import guide_cases, jetstream_cases, login_cases, permission_cases, security_cases
-from tests.differential.accounts.security_play import Script, on_both
+from tests.differential.accounts.security_play import Reload, Script, on_both
 from tests.differential.layouts.pool import Servers
 
 ROOMS = (login_cases.CASES, permission_cases.CASES, security_cases.CASES, jetstream_cases.CASES, guide_cases.CASES)
@@ -14,9 +14,18 @@ BY_CHANCE = (
     permission_cases.FILTERED_QUEUES.name,  # The result depends on which server's queue member is chosen.
 )
 """The scripts whose results are random on nats-server if there are several servers."""
-ALONE = pytest.mark.layouts("standalone")
+
+
+def _layouts(script: Script) -> pytest.MarkDecorator:
+    if script.name in BY_CHANCE:
+        return pytest.mark.layouts("standalone")
+    if any(isinstance(step, Reload) for step in script.steps):  # A hub cannot reload the users of its leaf nodes.
+        return pytest.mark.layouts("standalone", "cluster")
+    return pytest.mark.layouts(alternate=True)
+
+
 ALL = [
-    pytest.param(case, id=case.name, marks=[pytest.mark.req(*case.requirements), *[ALONE] * (case.name in BY_CHANCE)])
+    pytest.param(case, id=case.name, marks=[pytest.mark.req(*case.requirements), _layouts(case)])
     for cases in ROOMS
     for case in cases
 ]

@@ -93,6 +93,8 @@ class Plan:
         if self.has_jetstream(position):
             domain = {"domain": "leaf" if position.is_leaf else "hub"} if self._layout.domains else {}
             settings["jetstream"] = {**(block if isinstance(block, dict) else {}), **domain, "store_dir": "store"}
+        if position.is_leaf and "accounts" in settings:  # Imports on both sides would deliver each message twice.
+            settings["accounts"] = {name: _without_sharing(each) for name, each in settings["accounts"].items()}
         side = [each for each in positions if each.is_leaf == position.is_leaf]
         if len(side) > 1:
             settings["cluster"] = {
@@ -180,6 +182,10 @@ class Plan:
         if found is not None:
             options["jwt"] = claims.bearer_token(*found)
         return b"CONNECT " + json.dumps(options).encode()
+
+
+def _without_sharing(account: Settings) -> Settings:
+    return {name: value for name, value in account.items() if name not in ("imports", "exports")}
 
 
 def _with_replicas(request: re.Match[bytes]) -> bytes:

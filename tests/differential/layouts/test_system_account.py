@@ -194,7 +194,7 @@ def test_connection_events(servers: Servers) -> None:
 
 def test_monitoring_pages(servers: Servers) -> None:
     """The pages of each server have the same fields and values."""
-    paths = [path.replace("$G", "A") for path in PAGES if "callback" not in path]
+    paths = [path.replace("$G", "A") for path in PAGES if not re.search("callback|sort=", path)]  # Ties have no order.
 
     def read_all(deployment: Deployment) -> Json:
         assert isinstance(deployment, Network)

@@ -54,6 +54,7 @@ def _ask_as_admin(server: Deployment, endpoint: str) -> Json:
 
 
 @pytest.mark.req("STR-API-003", "STR-API-013")
+@pytest.mark.layouts("standalone", "cluster", "operator", "callout")  # No leaf node links the system account.
 def test_the_system_account_has_no_streams(servers: Servers) -> None:
     """Who asks from the system account is told by both that there is no JetStream, whatever the request is."""
     with servers.pair(SYSTEM) as (real, ours):

@@ -34,6 +34,7 @@ def remove_all(server: Requester) -> None:
     "STR-SRC-010", "STR-SRC-011", "STR-SRC-012", "STR-CRT-010", "STR-UPD-005", "STR-UPD-011", "STR-DUP-005",
     "STR-SEQ-005", "STR-BAT-013", "STR-SRC-013", "STR-SRC-014", "ERR-10055", "ERR-10214", "ERR-10217", "ERR-10227",
 )  # fmt: skip
+@pytest.mark.layouts(alternate=True)
 @pytest.mark.parametrize("scene", SCENES, ids=lambda scene: scene.__name__)
 @pytest.mark.long
 def test_copies(both: list[Requester], scene: Callable[[Stage], None]) -> None:
@@ -47,6 +48,7 @@ def test_copies(both: list[Requester], scene: Callable[[Stage], None]) -> None:
 
 
 @pytest.mark.slow
+@pytest.mark.layouts("standalone", "cluster")
 @pytest.mark.req("STR-SRC-008")
 def test_copies_of_streams_that_were_made_anew(both: list[Requester]) -> None:
     """Both servers notice that an origin is another one, within half a minute."""
