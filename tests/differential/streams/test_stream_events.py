@@ -83,10 +83,20 @@ def impersonal(event: Json) -> str:
     return re.sub(r"\d{4}-\d\d-\d\dT[0-9:.]+Z", "TIME", text)
 
 
+def _as_in_a_cluster(found: list[str]) -> list[str]:
+    """Remove what a nats-server cluster gets wrong: ``request``, and a repeated advisory (docs/divergences.md)."""
+    shown = [re.sub(r'"request": ".*?", (?="response")', "", each) for each in found]
+    created = {each.partition(" ")[0]: each for each in shown if ".CONSUMER.CREATED." in each}
+    return sorted([*created.values(), *(each for each in shown if ".CONSUMER.CREATED." not in each)])
+
+
 @pytest.mark.req("EVT-GEN-001", "EVT-GEN-004", "EVT-ADV-001", "EVT-ADV-002", "EVT-ADV-003", "EVT-ADV-009")
 def test_streams_and_requests_are_told_alike(servers: Servers) -> None:
     """Each request leaves an audit, and each change its advisory, with the same type, members and values."""
     with servers.pair() as pair:
         ours = events(pair.ours)
         assert len(ours) > len(STEPS)
-        assert events(pair.real, len(ours)) == ours
+        real = events(pair.real, len(ours) if servers.standalone else 0)
+    if servers.layout.hubs > 1:
+        real, ours = _as_in_a_cluster(real), _as_in_a_cluster(ours)
+    assert real == ours
