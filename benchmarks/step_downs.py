@@ -15,9 +15,9 @@ import os
 import sys
 from collections import Counter
 from collections.abc import Callable, Coroutine
-from contextlib import ExitStack
+from concurrent.futures import ProcessPoolExecutor
 from datetime import UTC, datetime
-from itertools import count, cycle
+from itertools import cycle
 from time import monotonic
 from typing import Final, TypeAlias, final
 
@@ -34,6 +34,7 @@ KINDS: Final[dict[str, Callable[..., ServerProcess]]] = {"refjs": RefjsServer, "
 PAGE: Final = ROOT / "docs" / "clusters.md"
 OUTCOMES: Final = ("served", "refused", "unanswered")
 _TIMEOUT_SECONDS: Final = 5.0
+_BACKLOG_SECONDS: Final = 0.05
 _START_SECONDS: Final = 60.0
 _SECOND: Final = 10**9
 _CONFIG: Final = """
@@ -58,12 +59,12 @@ Send: TypeAlias = Callable[[Client], Coroutine[None, None, object]]
 class Load:
     """The clients of one cluster. ``outcomes`` counts their requests by kind and outcome."""
 
-    def __init__(self, cluster: ClusterProcesses) -> None:
+    def __init__(self, urls: list[str]) -> None:
         self.outcomes: Counter[tuple[str, str]] = Counter()
         self.release = ""
-        self._cluster = cluster
+        self._urls = urls
         self._clients: list[Client] = []
-        self._numbers = count()
+        self._consumers = 0
         self._sequences: list[int] = []
         self._is_running = True
 
@@ -90,7 +91,7 @@ class Load:
         ]
         leaders = cycle([(app, "STREAM.LEADER.STEPDOWN.S"), (app, "CONSUMER.LEADER.STEPDOWN.S.worker"),
                          (admin, "META.LEADER.STEPDOWN")])  # fmt: skip
-        servers = range(len(self._cluster.urls))
+        servers = range(len(self._urls))
         senders = [[await self._connect(index, "app") for index in servers] for _ in rates]
         async with asyncio.TaskGroup() as tasks:
             for (send, rate), clients in zip(rates, senders, strict=True):
@@ -101,8 +102,8 @@ class Load:
             await asyncio.sleep(interval_seconds)
             self._is_running = False
         self._check(json.loads(await _insist(app, "STREAM.INFO.S"))["state"]["messages"])
-        for client in self._clients:
-            await client.close()
+        while self._clients:
+            await self._clients.pop().close()
 
     def _check(self, stored: int) -> None:
         acknowledged, unknown = len(self._sequences), self.outcomes["publish", "unanswered"]
@@ -110,17 +111,20 @@ class Load:
             raise AssertionError(f"{stored} messages are stored, {acknowledged} acknowledged and {unknown} unknown")
 
     async def _connect(self, index: int, user: str) -> Client:
-        client = await nats.connect(self._cluster.urls[index], user=user, password=user, allow_reconnect=False)
+        client = await nats.connect(self._urls[index], user=user, password=user, allow_reconnect=False)
         self._clients.append(client)
         return client
 
     async def _repeat(self, tasks: asyncio.TaskGroup, send: Send, rate: int, clients: list[Client]) -> None:
-        """Send ``rate`` requests per second, through each of ``clients`` in turn."""
-        began = monotonic()
-        for number, client in enumerate(cycle(clients)):
-            delay = began + number / rate - monotonic()
-            if delay > 0:
-                await asyncio.sleep(delay)
+        """Send ``rate`` requests per second, through each of ``clients`` in turn.
+
+        If this process falls behind, it sends fewer requests. Its own backlog would otherwise cause timeouts.
+        """
+        due = monotonic()
+        for client in cycle(clients):
+            due = max(due + 1 / rate, monotonic() - _BACKLOG_SECONDS)
+            if due > monotonic():
+                await asyncio.sleep(due - monotonic())
             if not self._is_running:
                 return
             tasks.create_task(send(client))
@@ -148,7 +152,8 @@ class Load:
         await self._ask("direct get", client, "$JS.API.DIRECT.GET.S", {"seq": 1})
 
     async def _create_consumer(self, client: Client) -> None:
-        name = f"c{next(self._numbers)}"
+        self._consumers += 1
+        name = f"c{self._consumers}"
         body = {"stream_name": "S", "config": {"name": name, "inactive_threshold": _SECOND}}
         await self._ask("consumer create", client, f"$JS.API.CONSUMER.CREATE.S.{name}", body)
 
@@ -187,13 +192,18 @@ async def _insist(client: Client, endpoint: str, body: object = None) -> bytes:
     raise TimeoutError(f"{endpoint} did not succeed within {_START_SECONDS:.0f} s")
 
 
-async def measure(step_downs: int, interval_seconds: float) -> dict[str, Load]:
-    """Run both clusters at the same time, and return the load of each."""
-    with ExitStack() as stack:
-        clusters = {name: stack.enter_context(ClusterProcesses(kind, config=_CONFIG)) for name, kind in KINDS.items()}
-        loads = {name: Load(cluster) for name, cluster in clusters.items()}
-        await asyncio.gather(*[load.run(step_downs, interval_seconds) for load in loads.values()])
-    return loads
+def _measure_one(kind: str, step_downs: int, interval_seconds: float) -> Load:
+    with ClusterProcesses(KINDS[kind], config=_CONFIG) as cluster:
+        load = Load(cluster.urls)
+        asyncio.run(load.run(step_downs, interval_seconds))
+    return load
+
+
+def measure(step_downs: int, interval_seconds: float) -> dict[str, Load]:
+    """Run both clusters at the same time, each with its own client process, and return the load of each."""
+    with ProcessPoolExecutor(len(KINDS)) as pool:
+        runs = {kind: pool.submit(_measure_one, kind, step_downs, interval_seconds) for kind in KINDS}
+        return {kind: run.result() for kind, run in runs.items()}
 
 
 def table(loads: dict[str, Load]) -> str:
@@ -211,7 +221,7 @@ def main() -> int:
     parser.add_argument("--interval", type=float, default=1.0, help="the seconds between step-downs (default: 1)")
     parser.add_argument("--write", action="store_true", help="also write the table to docs/clusters.md")
     options = parser.parse_args()
-    loads = asyncio.run(measure(options.count, options.interval))
+    loads = measure(options.count, options.interval)
     head = _HEAD.format(
         date=datetime.now(UTC).date(),
         release=loads["nats-server"].release,
