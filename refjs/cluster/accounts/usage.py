@@ -1,7 +1,7 @@
 """Usage reports, which make an account's limits and counters apply to the whole cluster (CLU-ACC-002, CLU-ACC-003).
 
 A server reports only the figures that matter: connections and stored bytes if the account has a limit on them, and
-the JetStream API counters. It reports a change in connections immediately, and other changes with its status.
+the figures in ``/jsz``. It reports a change in connections immediately, and other changes with its status.
 """
 
 from __future__ import annotations
@@ -47,6 +47,8 @@ class _Report:
 
 
 _EMPTY: Final = _Report()
+_TICKS_FOR_MONITORING: Final = 5
+"""Without a storage limit, only ``/jsz`` needs the sizes of streams that some server lacks, so they change rarely."""
 
 
 @final
@@ -57,6 +59,7 @@ class ClusterUsage(NoteReceiver):
         self._notes = notes
         self._broker = broker
         self._engine = broker.engine
+        self._ticks = 0
         self._sent: dict[str, _Report] = {}
         self._reports: dict[str, dict[ServerId, _Report]] = {}
         """The other servers' latest reports, by account and server. The account may not be loaded here."""
@@ -86,6 +89,7 @@ class ClusterUsage(NoteReceiver):
 
     def tick(self) -> None:
         """Measure all accounts in the next call to ``send_changes``."""
+        self._ticks += 1
         self.changed.update(self._engine.accounts.by_name)
 
     def send_changes(self) -> None:
@@ -110,8 +114,14 @@ class ClusterUsage(NoteReceiver):
         streams = None if jetstream is None else jetstream.streams.get(account.name)
         if streams is None:
             return _Report(clients, leafnodes)
-        hosts = streams.hosts if streams.quota.limits_bytes else {}
-        sizes = {name: host.replica.stream.store.bytes for name, host in hosts.items()}
+        if streams.quota.limits_bytes:
+            sizes = {name: host.replica.stream.store.bytes for name, host in streams.hosts.items()}
+        elif self._ticks % _TICKS_FOR_MONITORING:
+            sizes = self._sent.get(account.name, _EMPTY).stream_bytes
+        else:
+            others = len(self._notes.peers)
+            led = [host for host in streams.hosts.values() if host.leading and len(host.assignment.peers) <= others]
+            sizes = {host.name: host.replica.stream.store.bytes for host in led}
         return _Report(clients, leafnodes, streams.api_total, streams.api_errors, sizes)
 
     def _send(self, peers: list[ServerId], news: dict[str, _Report], *, is_complete: bool, wants_reply: bool) -> None:

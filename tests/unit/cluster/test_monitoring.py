@@ -158,13 +158,13 @@ def test_a_narrowed_health_check_still_checks_the_raft_groups(net: ClusterNet) -
 def test_an_account_is_reported_for_the_whole_cluster(net: ClusterNet) -> None:
     """Every server reports the bytes of all replicas, and an account without streams is unknown to ``/healthz``."""
     client = net.connect("n1", "a")
-    client.api("STREAM.CREATE.ONE", {"name": "ONE", "subjects": ["one"], "storage": "memory", "num_replicas": 3})
+    client.api("STREAM.CREATE.ONE", {"name": "ONE", "subjects": ["one"], "storage": "memory"})
     client.store("one")
     sizes = [client.api(f"STREAM.INFO.{name}")["state"]["bytes"] for name in ("S", "ONE")]
     net.run(12 * SECOND)
     for server in net.names:
         account = _page(net, server, "jsz", accounts="1")["account_details"][0]
-        assert (account["storage"], account["memory"], account["api"]["total"]) == (3 * sizes[0], 3 * sizes[1], 7)
+        assert (account["storage"], account["memory"], account["api"]["total"]) == (3 * sizes[0], sizes[1], 7)
     for name in ("S", "ONE"):
         client.api(f"STREAM.DELETE.{name}")
     assert _page(net, net.leader(), "healthz", account="A")["error"] == 'JetStream account "A" not found'
