@@ -9,8 +9,9 @@ from collections.abc import Callable
 from typing import Final, final
 
 from refjs.account.config import Permissions, ResponseRule, SubjectRule
-from refjs.subject.grammar import matches
+from refjs.subject.grammar import ANY_REST, DOT, is_subset
 from refjs.subject.interest import Interest
+from refjs.types.profile import DEFAULT, Profile
 from refjs.types.units import Nanos, Subject
 
 _KNOWN_MAX: Final = 1 << 12
@@ -31,6 +32,16 @@ class _Patterns:
         self._entries = entries
         self._names_queues = names_queues
         self._queues: Interest[bytes] | None = None
+        self._open_ended: _Patterns | None = None
+
+    def open_ended(self) -> _Patterns:
+        """Return the entries whose subject ends in ``>``. Only those cover a subscription that ends in ``>``."""
+        if self._open_ended is None:
+            entries = [
+                each for each in self._entries if any(part.split(DOT)[-1] == ANY_REST for part in _parts(each)[:1])
+            ]
+            self._open_ended = _Patterns(tuple(entries), names_queues=self._names_queues)
+        return self._open_ended
 
     def _index(self) -> Interest[bytes]:
         """Return an index from each subject in the permission list to its queue group patterns.
@@ -41,7 +52,7 @@ class _Patterns:
         if queues is None:
             queues = self._queues = Interest()
             for entry in self._entries:
-                parts = entry.encode("utf-8", "surrogateescape").split()
+                parts = _parts(entry)
                 if len(parts) == 1 or (parts and self._names_queues):
                     queues.insert(parts[0], parts[1] if len(parts) > 1 else b"")
         return queues
@@ -62,12 +73,12 @@ class _Patterns:
         found = self._index().match(subject)
         named = [pattern for pattern in found if pattern]
         if queue and named:
-            return any(matches(pattern, queue) for pattern in named)
+            return any(is_subset(queue, pattern) for pattern in named)
         return len(found) > len(named)
 
     def deny(self, subject: Subject, queue: bytes) -> bool:
         """Return whether ``subject`` matches a deny entry that has either no queue or a matching queue pattern."""
-        return any(not pattern or (queue and matches(pattern, queue)) for pattern in self._index().match(subject))
+        return any(not pattern or (queue and is_subset(queue, pattern)) for pattern in self._index().match(subject))
 
 
 @final
@@ -103,8 +114,15 @@ class _Reply:
 class CompiledPermissions:
     """The compiled permissions of one connection. ``clock`` returns the broker's current time."""
 
-    def __init__(self, permissions: Permissions, clock: Callable[[], Nanos], lists: SubjectLists | None = None) -> None:
+    def __init__(
+        self,
+        permissions: Permissions,
+        clock: Callable[[], Nanos],
+        lists: SubjectLists | None = None,
+        profile: Profile = DEFAULT,
+    ) -> None:
         """Compile ``permissions``, reusing the precompiled ``lists`` if they are given."""
+        self._profile = profile
         self._lists = lists if lists is not None else SubjectLists(permissions)
         self.filters = bool(permissions.subscribe.deny)
         """Whether messages for wildcard subscriptions must be checked against the deny list (PRO-PRM-004)."""
@@ -164,15 +182,24 @@ class CompiledPermissions:
     # -- subscribing ----------------------------------------------------------------------------------------------
 
     def may_subscribe(self, subject: Subject, queue: bytes) -> bool:
-        """Return whether a subscription is allowed, treating its wildcards as literals (PRO-PRM-003, PRO-PRM-005)."""
-        allow = self._lists.subscribe_allow
+        """Return whether a subscription is allowed (PRO-PRM-003, PRO-PRM-005)."""
+        allow, deny = self._lists.subscribe_allow, self._lists.subscribe_deny
+        tokens = subject.split(DOT)
+        if ANY_REST in tokens and not self._profile.star_permits_rest:
+            subject = DOT.join(tokens[: tokens.index(ANY_REST) + 1])
+            allow, deny = None if allow is None else allow.open_ended(), deny.open_ended()
         if allow is not None and not allow.allow(subject, queue):
             return False
-        return not self._lists.subscribe_deny.deny(subject, queue)
+        return not deny.deny(subject, queue)
 
     def may_receive(self, subject: Subject, queue: bytes) -> bool:
         """Return whether a message on ``subject`` may be delivered to a wildcard subscription (PRO-PRM-004)."""
         return not self._lists.subscribe_deny.deny(subject, queue)
+
+
+def _parts(entry: str) -> list[bytes]:
+    """Split a permission entry into its subject and its optional queue pattern."""
+    return entry.encode("utf-8", "surrogateescape").split()
 
 
 def _allowed(rule: SubjectRule, *, nothing: bool, names_queues: bool) -> _Patterns | None:

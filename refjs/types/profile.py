@@ -91,6 +91,8 @@ class Profile:
     """A message reaches ``max_deliver`` when its last ack wait ends, without a further pull request (CON-ACK-013)."""
     reports_reserved_replicas: bool
     """Account info counts the reserved bytes of every replica, unless the account has tiers (CLU-ACC-003)."""
+    star_permits_rest: bool
+    """A ``*`` in a subscribe permission matches the ``>`` of a subscription (PRO-PRM-003)."""
     shows_connect_line: bool
     """CONNECT has its own limit, ``max_connect_line``, which ``/varz`` shows with ``key_algorithms`` (PRO-OPS-012)."""
     checks_source_filter_early: bool
@@ -189,6 +191,7 @@ def profile(release: str) -> Profile:
         threshold_from_request=version >= (2, 15, 4),
         keeps_work_queue_filter=version >= (2, 15, 4),
         reports_reserved_replicas=version >= (2, 15, 4),
+        star_permits_rest=version < (2, 15, 4),
         shows_connect_line=version >= (2, 15, 4),
         checks_source_filter_early=version >= (2, 15, 4),
         strict_jwts=version >= (2, 15, 4),

@@ -144,7 +144,8 @@ class Logins:
         """
         connection.admitted = admitted
         permissions = admitted.permissions
-        connection.rights = None if permissions is None else CompiledPermissions(permissions, self._engine.time, lists)
+        clock, profile = self._engine.time, self._engine.profile
+        connection.rights = None if permissions is None else CompiledPermissions(permissions, clock, lists, profile)
         connection.responder = connection.rights if permissions and permissions.responses else None
         self._limit(connection, admitted)
 

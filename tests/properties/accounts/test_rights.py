@@ -8,7 +8,8 @@ from hypothesis import strategies as st
 
 from refjs.account.config import Permissions, ResponseRule, SubjectRule
 from refjs.account.permissions import CompiledPermissions
-from refjs.subject.grammar import matches
+from refjs.subject.grammar import is_subset, matches
+from refjs.types.profile import profile
 from tests.properties.subjects import literals, patterns, wild_literals
 
 entries = st.lists(
@@ -58,11 +59,20 @@ def test_subscribing_is_allowed_as_the_lists_say(
     allow: tuple[str, ...], deny: tuple[str, ...], asked: list[tuple[bytes, bytes]]
 ) -> None:
     """What may be subscribed to, and what then comes through a wildcard, is what a reader of the lists would say."""
-    rights = CompiledPermissions(Permissions(subscribe=SubjectRule(allow or None, deny)), lambda: 0)
+    permissions = Permissions(subscribe=SubjectRule(allow or None, deny))
+    rights = CompiledPermissions(permissions, lambda: 0, profile=profile("2.15.3"))
     for subject, queue in asked * 2:
         denied = denies(deny, subject, queue)
         assert rights.may_subscribe(subject, queue) is (allows(allow, subject, queue) and not denied)
         assert rights.may_receive(subject, queue) is not denied
+
+
+@pytest.mark.req("PRO-PRM-003")
+@given(allow=subject_lists, subject=patterns)
+def test_a_subscription_needs_an_entry_that_covers_it(allow: tuple[str, ...], subject: bytes) -> None:
+    """Since 2.15.4, an allowed subscription receives only subjects that one entry of the allow list matches."""
+    rights = CompiledPermissions(Permissions(subscribe=SubjectRule(allow or None, ())), lambda: 0)
+    assert rights.may_subscribe(subject, b"") is (not allow or any(is_subset(subject, raw(each)) for each in allow))
 
 
 @pytest.mark.req("PRO-PRM-001", "PRO-PRM-002")

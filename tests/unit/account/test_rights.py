@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from refjs.account.config import Permissions, ResponseRule
+from refjs.account.config import Permissions, ResponseRule, SubjectRule
 from refjs.account.permissions import CompiledPermissions
 
 
@@ -24,3 +24,11 @@ def test_a_reply_subject_costs_the_same_among_many() -> None:
 
     assert asked < 5_000 * 3
     assert rights.may_publish(b"in.1")
+
+
+@pytest.mark.req("PRO-PRM-003", "PRO-PRM-005")
+def test_a_star_does_not_permit_a_wider_wildcard() -> None:
+    """A ``*`` in an entry covers a ``*`` in the subject or queue of a subscription, but not a ``>``."""
+    rights = CompiledPermissions(Permissions(subscribe=SubjectRule(("w.*", "v q.*"))), lambda: 0)
+    asked = [(b"w.*", b""), (b"w.>", b""), (b"v", b"q.*"), (b"v", b"q.>")]
+    assert [rights.may_subscribe(subject, queue) for subject, queue in asked] == [True, False, True, False]
