@@ -26,7 +26,7 @@ from refjs.jetstream.api.paging import LIST_PAGE, NAMES_PAGE, page_of
 from refjs.jetstream.api.request import ApiRequest
 from refjs.jetstream.consumers.consumer_host import ConsumerHost
 from refjs.jetstream.streams import stream_identity
-from refjs.jetstream.streams.incremental import count_ahead
+from refjs.jetstream.streams.incremental import count_ahead, may_count_ahead
 from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.replica.entries import CreateConsumer, ForConsumer
 from refjs.replica.outcomes import GroupOutcome
@@ -35,6 +35,7 @@ from refjs.types.plain import encode_config
 from refjs.types.profile import Profile
 
 _EPHEMERAL_NAME: Final = 8
+_UNLIMITED: Final = 1 << 30
 
 
 @final
@@ -102,8 +103,14 @@ class ConsumerApi:
         """Return whether a request to create a consumer must wait for uncommitted consumer changes (CLU-CON-004)."""
         if not stream.pending_changes.busy():
             return False
-        others_matter = stream.replica.stream.config.retention is Retention.WORK_QUEUE or self._limit(stream) > 0
-        return others_matter or stream.pending_changes.busy(config.name or config.durable_name)
+        if stream.replica.stream.config.retention is Retention.WORK_QUEUE:  # The filters must not overlap.
+            return True
+        limit = self._limit(stream)
+        # The store keeps only a few incremental counts of pending messages, so such counts run one after the other.
+        if limit > 0 and may_count_ahead(stream, config):
+            return True
+        room = limit - len(stream.replica.consumers) if limit > 0 else _UNLIMITED
+        return stream.pending_changes.blocks(config.name or config.durable_name, room)
 
     def _adapt(self, request: ApiRequest, stream: StreamHost, config: ConsumerConfig) -> ApiError | None:
         """Adapt the configuration of a consumer that feeds a mirror or source to the stream being copied (CON-SRC).

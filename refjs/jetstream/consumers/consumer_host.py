@@ -81,6 +81,13 @@ class PendingChanges:
         """
         return name in self._in_flight if name else bool(self._in_flight)
 
+    def blocks(self, name: str, room: int) -> bool:
+        """Return whether a request for the consumer ``name`` must wait, if the stream may gain ``room`` consumers.
+
+        A request never overtakes a queued request. ``name`` is empty for a consumer that the server will name.
+        """
+        return name in self._in_flight or len(self._waiting) > 0 or len(self._in_flight) >= room
+
     def wait(self, request: Callable[[], None]) -> None:
         """Queue an API request to run after all proposed consumer changes have been applied."""
         self._waiting.append(request)

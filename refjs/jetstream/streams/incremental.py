@@ -321,6 +321,11 @@ def _over_size(store: MessageStore, config: StreamConfig) -> int:
     return count
 
 
+def may_count_ahead(stream: SweptStream, config: ConsumerConfig) -> bool:
+    """Return whether ``count_ahead`` may take several steps for a new consumer with the configuration ``config``."""
+    return stream.engine.incremental and config.deliver_policy in _STARTS_INSIDE and bool(patterns_of(config))
+
+
 def count_ahead(stream: SweptStream, config: ConsumerConfig, finish: Callable[[], None]) -> None:
     """Compute the ``num_pending`` of a new consumer incrementally, and then call ``finish`` to propose the consumer.
 
@@ -330,7 +335,7 @@ def count_ahead(stream: SweptStream, config: ConsumerConfig, finish: Callable[[]
     ``replica.incremental``).
     """
     store, patterns = stream.replica.stream.store, patterns_of(config)
-    if stream.engine.incremental and config.deliver_policy in _STARTS_INSIDE and patterns:
+    if may_count_ahead(stream, config):
         seq = start_seq(stream.replica.stream, config, stream.timestamp())
         if is_much_to_count(store, patterns, seq):
             _CountAhead(stream, begin_tally(store, patterns, seq), finish).step(stream.engine.now)

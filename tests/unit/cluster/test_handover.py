@@ -254,10 +254,10 @@ def test_a_queued_request_is_refused_if_the_leader_cannot_finish(net: ClusterNet
     """A request that still waits for an earlier change when the transfer starts is refused and never applied."""
     client = net.connect(net.leader(STREAM), "A")
     net.loses = lambda _source, _target, message: isinstance(message, GroupMessage) and STREAM in message.group
-    asked = [client.ask(f"$JS.API.CONSUMER.CREATE.S.{name}", json.dumps(_consumer(name)).encode()) for name in "xy"]
+    asked = [client.ask(f"$JS.API.CONSUMER.CREATE.S.{name}", json.dumps(_consumer(name)).encode()) for name in "xxy"]
     client.ask("$JS.API.STREAM.LEADER.STEPDOWN.S")
     net.run(DRAIN_TIMEOUT + MILLISECOND)
-    answer = client.answer(asked[1])
+    answer = client.answer(asked[2])
     assert answer is not None
     assert json.loads(answer.payload)["error"]["err_code"] == 10008
     assert any("steps down with requests in progress" in line.text for _, line in net.lines)

@@ -11,7 +11,7 @@ from refjs.account.config import AccountConfig, JetStreamLimits, SecurityConfig,
 from refjs.cluster.logs import META
 from refjs.cluster.messages import GroupMessage
 from refjs.engine.server_quota import JetStreamBounds
-from refjs.types.units import MINUTE, SECOND
+from refjs.types.units import MILLISECOND, MINUTE, SECOND
 from tests.support.cluster_net import ClusterNet, cluster
 
 STREAM: Final = "/S-"
@@ -258,3 +258,14 @@ def test_a_malformed_request_gets_the_error_of_nats_server(
     answer = net.connect("n1", user).request(f"$JS.API.{endpoint}", body)
     assert answer is not None
     assert json.loads(answer.payload)["error"]["err_code"] == code
+
+
+@pytest.mark.req("CLU-CON-004")
+def test_consumers_are_created_concurrently_up_to_the_limit(net: ClusterNet) -> None:
+    """Create requests far from the consumer limit share one commit, and the limit still holds."""
+    client = net.connect(net.leader(STREAM), "a")
+    client.api("STREAM.UPDATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3, "max_consumers": 23})
+    asked = [client.ask("$JS.API.CONSUMER.CREATE.S", b'{"stream_name":"S","config":{}}') for _ in range(25)]
+    net.run(10 * MILLISECOND)
+    answers = [json.loads(answer.payload) for inbox in asked if (answer := client.answer(inbox))]
+    assert [each.get("error", {}).get("err_code") for each in answers] == [None] * 20 + [10026] * 5
