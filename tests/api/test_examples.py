@@ -21,6 +21,7 @@ FORMER_NAMES: Final = {"judge", "draw_plan", "fates", "Became"}
 """Aliases from version 0.2.0.  The pages show the current names, and test_former_version.py checks these."""
 PACKAGES: Final = (
     "refjs.testing",
+    "refjs.control",
     "refjs.broker",
     "refjs.broker.events",
     "refjs.broker.effects",
