@@ -153,3 +153,16 @@ class Connection(Client):
         """Send ``+OK`` if the client is in verbose mode (PRO-OPS-009)."""
         if self.options.verbose:
             self.out.append(encode.OK)
+
+
+@final
+class LeafOrigin(Client):
+    """The ``origin`` of the messages that arrive on the leaf node connection ``connection``."""
+
+    __slots__ = ("connection", "is_hub", "remote_name")
+
+    def __init__(self, connection: Connection, remote_name: str, *, is_hub: bool) -> None:
+        self.connection = connection
+        self.remote_name = remote_name
+        self.is_hub = is_hub
+        """Whether the remote server is a hub, which sends each server of this cluster its own copy of a message."""

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+import json
 from typing import Final, final
 
 from refjs.engine.client_info import claims_of, client_type, tags_of, user_of
-from refjs.engine.connection import Connection
+from refjs.engine.connection import Connection, LeafOrigin
 from refjs.engine.options import BrokerOptions
 from refjs.types.json_members import Members
-from refjs.types.message import Client
+from refjs.types.message import Client, Message
 from refjs.wire import headers
 
 HEADER: Final = b"Nats-Request-Info"
@@ -19,15 +20,17 @@ _LINE: Final = b"\r\nNats-Request-Info:"
 class RequestInfo:
     """The details about a requesting client that service imports pass on to the exporting account."""
 
-    __slots__ = ("_connection", "_importer", "_includes_server", "_server", "_shared", "account")
+    __slots__ = ("_connection", "_importer", "_includes_server", "_origin", "_server", "_shared", "account")
 
     def __init__(self, origin: Client | None, importer: str, server: BrokerOptions, *, share: bool) -> None:
         """Describe a request as it enters its first service import.
 
         ``importer`` is the requesting account, and ``server`` describes this server. ``origin`` is None if the
-        request did not come from a client.
+        request came from neither a client nor a leaf node connection.
         """
-        self._connection = origin if isinstance(origin, Connection) else None
+        self._origin = origin
+        direct = origin.connection if isinstance(origin, LeafOrigin) else origin
+        self._connection = direct if isinstance(direct, Connection) else None
         self.account = importer
         """The account in which the request originated."""
         self._importer = ""
@@ -37,7 +40,7 @@ class RequestInfo:
 
     def through(self, importer: str, *, share: bool) -> RequestInfo:
         """Return a copy of the requester's details for a request that the account ``importer`` forwards again."""
-        further = RequestInfo(self._connection, self.account, self._server, share=self._shared)
+        further = RequestInfo(self._origin, self.account, self._server, share=self._shared)
         further._importer = importer
         further._includes_server = self._includes_server or share
         return further
@@ -73,7 +76,9 @@ class RequestInfo:
             members.some_text("ver", who.options.version)
         members.some_number("rtt", self.rtt)
         if self._includes_server:
-            members.text("server", self._server.server_name)
+            origin = self._origin
+            remote_name = origin.remote_name if who is not None and isinstance(origin, LeafOrigin) else ""
+            members.text("server", remote_name or self._server.server_name)
             members.some_text("cluster", self._server.cluster_name)
         if who is not None:
             jwt, issuer_key = claims_of(who)
@@ -95,6 +100,33 @@ def client_json(connection: Connection, server: BrokerOptions, *, with_jwt: bool
 def with_request_info(info: RequestInfo, block: bytes) -> bytes:
     """Return the header block of a request with ``info`` as its last header."""
     return headers.with_headers(headers.without(block, [HEADER]), [(HEADER, info.json().encode())])
+
+
+def with_account(request: Message, account: str) -> Message:
+    """Return a request from a leaf node connection, with ``account`` as the requester's account (LEAF-MSG-006).
+
+    A service trusts that field, and the remote server can speak only for the account that it is connected to.
+    """
+    block = request.headers()
+    value = headers.get(block, HEADER)
+    if value is None:
+        return request
+    try:
+        parsed: object = json.loads(value.decode("utf-8", "replace"))
+    except (ValueError, RecursionError):
+        parsed = None
+    fields: dict[str, object] = parsed if isinstance(parsed, dict) else {}
+    if [fields[name] for name in fields if name.lower() == "acc"] == [account]:
+        return request
+    # Go's decoder ignores the case of a field's name. No genuine field is nested, except for the list of tags.
+    kept = {name: each for name, each in fields.items() if name == "acc" or (name.lower() != "acc" and _is_flat(each))}
+    text = json.dumps(kept | {"acc": account}, separators=(",", ":")).encode()
+    return request.with_headers(headers.with_headers(headers.without(block, [HEADER]), [(HEADER, text)]))
+
+
+def _is_flat(value: object) -> bool:
+    items: list[object] = value if isinstance(value, list) else [value]
+    return all(isinstance(item, str | int) for item in items)
 
 
 def without_request_info(block: bytes) -> bytes:

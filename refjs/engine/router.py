@@ -24,7 +24,7 @@ from refjs.account.account import Account
 from refjs.account.closed_counts import Tally
 from refjs.account.route import AccountReceivers, Route
 from refjs.account.subscription import AccountLink, Subscription
-from refjs.engine.connection import Connection
+from refjs.engine.connection import Connection, LeafOrigin
 from refjs.engine.message_trace import (
     LEAF,
     NOT_FOLLOWED,
@@ -37,7 +37,7 @@ from refjs.engine.message_trace import (
     with_hop,
 )
 from refjs.types.capability import Capability
-from refjs.types.message import Client, Message
+from refjs.types.message import Message
 from refjs.types.rng import Rng
 from refjs.types.units import ConnId, Subject
 from refjs.wire import encode
@@ -50,8 +50,6 @@ if TYPE_CHECKING:
 
 _Post: TypeAlias = "tuple[Account, Message]"
 _API: Final = b"$JS.API."
-FROM_HUB: Final = Client()
-"""The ``origin`` of a message that came from a hub, which sends each server of this cluster its own copy."""
 
 
 @final
@@ -135,7 +133,8 @@ class Distribution:
     def run(self, route: Route) -> bool:
         """Deliver the message to the receivers on ``route``. Return whether any receiver got the message."""
         received = False
-        stays = self.from_peer or self.message.origin is FROM_HUB  # whether routes are ruled out
+        origin = self.message.origin
+        stays = self.from_peer or (isinstance(origin, LeafOrigin) and origin.is_hub)  # whether routes are ruled out
         for subscription in route.plain:
             if subscription.leaf_cluster is not None:
                 self._include_remote(subscription, stays=stays)

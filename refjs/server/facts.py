@@ -62,7 +62,7 @@ def facts_of(
         max_memory=capacity.max_memory(options.js),
         max_storage=capacity.max_storage(options.js),
         store_dir=str(options.jetstream_dir),
-        compress_ok=options.js.by_block,
+        compress_ok=options.js.by_block and not (options.leafnodes is not None and options.leafnodes.remotes),
         blocks=tuple(blocks),
     )
 

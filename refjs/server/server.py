@@ -467,7 +467,9 @@ class Server:
         """Return the cluster name. A standalone server can have one too, by which a hub knows it (LEAF-CLU-003)."""
         if self._routes is not None:
             return self._routes.hello().cluster
-        return self.options.cluster.name if self.options.cluster is not None else ""
+        name = self.options.cluster.name if self.options.cluster is not None else ""
+        is_leaf = self.options.leafnodes is not None and bool(self.options.leafnodes.remotes)
+        return name or (self.name if is_leaf else "")
 
     def _announcement(self, *, lame_duck: bool = False) -> Announcement:
         """Return the INFO fields with the addresses of this server and its cluster peers."""

@@ -34,7 +34,7 @@ def test_no_message_is_duplicated_or_loops(seed: int) -> None:
 
 
 def _route_messages_of_the_hub(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(leafnode_link, "FROM_HUB", None)
+    patch.setattr(leafnode_link, "LeafOrigin", lambda *_, **__: None)
 
 
 def _forget_the_origin_of_messages(patch: pytest.MonkeyPatch) -> None:

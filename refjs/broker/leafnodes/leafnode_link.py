@@ -16,8 +16,9 @@ from typing import Final, final
 from refjs.account.subscription import AccountLink, Subscription
 from refjs.broker.leafnodes import loop_detection
 from refjs.broker.leafnodes.leafnode_permissions import LeafPermissions
-from refjs.engine.connection import Connection
-from refjs.engine.router import FROM_HUB, Distribution, Router
+from refjs.engine.connection import Connection, LeafOrigin
+from refjs.engine.request_info import with_account
+from refjs.engine.router import Distribution, Router
 from refjs.types.message import Message
 from refjs.types.units import Subject
 from refjs.wire import leaf
@@ -65,6 +66,7 @@ class LeafLink(AccountLink):
         self.neighbour = neighbour
         self.outgoing = LeafPermissions()
         self.incoming = LeafPermissions()
+        self._origin = LeafOrigin(connection, neighbour.name, is_hub=neighbour.is_hub)
         self._router = router
         self._account = connection.account
         self._services = (loop_detection.PREFIX, *services)
@@ -183,8 +185,9 @@ class LeafLink(AccountLink):
             reply, _, subject = reply.partition(_ORIGINALLY)
         published = Message(subject, reply, message.header_size, message.body)
         published.target = target
-        if self.to_hub:
-            published.origin = FROM_HUB
+        published.origin = self._origin
+        if reply and message.header_size:
+            published = with_account(published, self._account.name)
         route = self._account.route(target)
         distribution = Distribution(self._router, self._account.name, published)
         distribution.link = self

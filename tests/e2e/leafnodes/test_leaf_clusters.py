@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import asyncio
 import json
+import socket
 import time
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from itertools import count, product
 from typing import Any, Final
+from urllib.parse import urlsplit
 
 import pytest
 from nats.aio.client import Client
@@ -195,11 +197,15 @@ def test_every_message_arrives_once(hub_kind: str, hubs: int, leaf_kind: str, le
 
 @pytest.mark.req("LEAF-CLU-003", "LEAF-CON-010")
 def test_a_standalone_server_has_the_name_in_its_cluster_block() -> None:
-    """The name counts without a cluster port, on the hub and on the leaf."""
+    """The name counts without a cluster port, on the hub and on the leaf. A leaf without one uses its own name."""
     with RefjsSide('cluster {name: same}\nleafnodes: {listen: "127.0.0.1:-1"}') as hub:
         remote = f'leafnodes: {{remotes: [{{url: "nats://127.0.0.1:{hub.leaf_port}"}}]}}'
         with RefjsSide(f"cluster {{name: same}}\n{remote}") as leaf:
             assert leaf.logs("remote leafnode has same cluster name")
+        with RefjsSide(f"server_name: lonely\n{remote}") as leaf:
+            address = urlsplit(leaf.url)
+            with socket.create_connection((str(address.hostname), address.port), SECONDS) as client:
+                assert b'"cluster":"lonely"' in client.recv(1 << 16)
 
 
 @pytest.mark.req("LEAF-CLU-003")

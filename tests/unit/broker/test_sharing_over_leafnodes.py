@@ -91,7 +91,7 @@ def test_a_service_may_be_behind_a_leaf() -> None:
     service = leaf.client(b"SUB s.x 1")
     b = hub.client(b"SUB _I.> 1", b"PUB ask _I.1 1", b"?", user="b")
     asked = service.take()
-    assert b'Nats-Request-Info: {"acc":"B"' in asked
+    assert b'Nats-Request-Info: {"acc":"$G"' in asked  # The leaf puts in its own account (LEAF-MSG-006).
     service.send(b"PUB " + asked.split()[3] + b" 1", b"!")
     assert b.take() == b"MSG _I.1 1 1\r\n!\r\n"
 

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+from dataclasses import replace
 from typing import Final
 
 import pytest
@@ -21,7 +23,8 @@ from refjs.engine.announcement import Announcement
 from refjs.engine.events import Announced
 from refjs.types.capability import REQUIRED_CAPABILITIES
 from refjs.types.units import MILLISECOND, ServerId
-from tests.support.cluster_net import ClusterNet, cluster
+from refjs.wire import headers
+from tests.support.cluster_net import Client, ClusterNet, cluster
 from tests.support.scripted_links import hub_of, leaf_of
 
 SHARING: Final = SecurityConfig(
@@ -196,3 +199,41 @@ def test_a_leaf_server_reconnects_after_its_cluster_name_changes() -> None:
     net.nodes["n1"].broker.options.cluster_name = "agreed"
     net.step("n1", Announced(Announcement()))
     assert (hub.take(), leaf.take()) == ([b"-ERR closed"], [])
+
+
+def _request_info(client: Client) -> bytes | None:
+    (message,) = client.messages
+    return headers.get(message.headers, b"Nats-Request-Info")
+
+
+@pytest.mark.req("LEAF-MSG-006")
+@pytest.mark.parametrize(
+    ("claimed", "delivered"),
+    [
+        (b'{"acc":"A", "x":{}}', b'{"acc":"A", "x":{}}'),
+        (b'{"id":4,"acc":"B","tags":["t"]}', b'{"id":4,"acc":"A","tags":["t"]}'),
+        (b'{"acc":"A","ACC":"B"}', b'{"acc":"A"}'),
+        (b"{}", b'{"acc":"A"}'),
+        (b"nonsense", b'{"acc":"A"}'),
+        pytest.param(b'{"acc":"B","x":%b}' % (b"[" * 5_000 + b"]" * 5_000), b'{"acc":"A"}', id="deep"),
+    ],
+)
+def test_a_remote_server_speaks_only_for_the_linked_account(claimed: bytes, delivered: bytes) -> None:
+    """A service sees the account of the connection as the requester's account, whatever the request says."""
+    net = quiet_cluster(SHARING)
+    service, block = net.connect("n1", "a"), headers.build(b"", [(b"Nats-Request-Info", claimed)])
+    service.sub("x")
+    hub_of(net, "n1", "A").send(b"HMSG x r %d %d" % (len(block), len(block)), block)
+    assert _request_info(service) == delivered
+
+
+@pytest.mark.req("LEAF-MSG-006")
+def test_a_shared_import_describes_the_leaf_node_connection() -> None:
+    """With ``share``, the service learns which leaf node the request came from."""
+    importer = replace(SHARING.accounts[0], service_imports=(ServiceImport("B", "help", share=True),))
+    net = quiet_cluster(SecurityConfig((importer, SHARING.accounts[1])))
+    service = net.connect("n2", "b")
+    service.sub("help")
+    leaf_of(net, "n1", "east", user="a", **{"pass": "a"}).send(b"LMSG help 0", b"")
+    info = json.loads(_request_info(service) or b"")
+    assert [info[name] for name in ("acc", "user", "server", "kind")] == ["A", "a", "east-n1", "Leafnode"]
