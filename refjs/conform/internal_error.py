@@ -10,7 +10,6 @@ from typing import Final, NamedTuple
 
 INTERNAL_ERROR: Final = 5
 """The exit code of a command that met an internal error."""
-_LONGEST: Final = 200
 
 
 class InternalError(NamedTuple):
@@ -26,7 +25,7 @@ class InternalError(NamedTuple):
         """Describe an exception that has been caught."""
         frames = traceback.extract_tb(error.__traceback__)
         stack = " > ".join(f"{Path(frame.filename).name}:{frame.lineno} {frame.name}" for frame in frames)
-        return cls(during, f"{type(error).__name__}: {error}"[:_LONGEST], stack)
+        return cls(during, f"{type(error).__name__}: {error}", stack)
 
     def __str__(self) -> str:
         return f"refjs had an internal error while {self.during} ({self.error})."

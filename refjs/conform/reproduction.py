@@ -145,6 +145,8 @@ def _of_trace(test: Mapping[str, Any], url: str | None, start: str | None) -> At
         return Attempt(Result.UNDECIDED, error)
     if finding is None or is_crash:
         return _CORRECT
+    if finding.inconclusive:
+        return Attempt(Result.UNDECIDED, "The two runs disagreed, or the machine was too busy. Try again.")
     return _judged(test, failures.of_trace(finding, Case("", "", (), played)), is_complete=False)
 
 

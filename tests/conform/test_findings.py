@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from refjs.conform.deviation import Deviation, Severity
 from refjs.conform.reports import baseline
 from refjs.conform.reports.failures import of_crash, of_vectors
-from refjs.conform.reports.grouping import deviations_of, findings_of
+from refjs.conform.reports.grouping import deviations_of, findings_of, with_crashes_merged
 from refjs.conform.reports.steps import settings_in_words, steps_in_words
 from refjs.conform.reports.summary import sentence
 from refjs.conform.run import Report
@@ -278,6 +278,14 @@ def test_a_crash_comes_first_in_its_level() -> None:
     assert [each.id for each in findings_of([*found, crash])] == [crash.id, found[1].id, found[0].id]
     assert sentence(crash) == "The server crashed after STREAM.INFO."
     assert sentence(replace(crash, log="")) == "The server crashed or hung after STREAM.INFO."
+
+
+def test_crashes_with_the_same_stack_trace_are_one_finding() -> None:
+    """Addresses differ between two crashes. Without a stack trace, there is no evidence."""
+    log = "The process exited with code 2.\npanic: nil\ngoroutine {0} [running]:\nserver.{1}(0x{0}f)"
+    logs = [log.format(1, "purge"), log.format(2, "purge"), log.format(1, "restore"), "Exited.", "Exited."]
+    crashes = [findings_of([of_crash(_restarted(), "", each)])[0] for each in logs]
+    assert [len(each.failures) for each in with_crashes_merged(crashes)] == [2, 1, 1, 1]
 
 
 def test_steps_and_settings_are_in_plain_words() -> None:

@@ -32,6 +32,7 @@ from refjs.conform.redaction import public_target
 from refjs.conform.report import counted
 from refjs.conform.reports import failures
 from refjs.conform.reports.grouping import findings_of
+from refjs.conform.reports.passes import Passes
 from refjs.conform.reports.results import Results
 from refjs.conform.run import Outcome, Report
 from refjs.conform.selection import Selection
@@ -72,6 +73,7 @@ class Hunt:
     played: int = 0
     _of_vectors: list[Deviation] = field(default_factory=list)
     _of_traces: list[Deviation] = field(default_factory=list)
+    _passes: Passes | None = None
     _caught: dict[Need, list[Trace]] = field(default_factory=dict)
     """The trace of each difference that a search has sent, in order of arrival."""
     _running: dict[Connection, Need] = field(default_factory=dict)
@@ -196,6 +198,7 @@ class Hunt:
         verdicts = self.results.verdicts
         if verdicts is not None and outcomes:
             verdicts.outcomes += outcomes
+            self._passes = Passes(verdicts)
             self._of_vectors = [each for each in failures.of_vectors(verdicts, {}) if whole or not each.missing]
             self._regroup()
 
@@ -209,7 +212,7 @@ class Hunt:
         relevant = [each for each in self.results.failures if self.strict or each.imitation is None]
         findings: list[Deviation] = []
         with recorded(self.results.errors, "grouping the failures"):
-            self.deviations = findings = findings_of(relevant, self.results.verdicts)
+            self.deviations = findings = findings_of(relevant, self._passes)
         for finding in findings:
             if known.isdisjoint(each.id for each in finding.failures):
                 self.report(finding)

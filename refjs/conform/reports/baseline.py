@@ -23,6 +23,7 @@ from refjs.conform.deviation import Deviation
 from refjs.conform.json_file import JsonFileError
 from refjs.conform.reports import old_baselines
 from refjs.conform.reports.grouping import findings_of
+from refjs.conform.reports.passes import Passes
 from refjs.conform.reports.severity import ORDER
 from refjs.conform.reports.summary import sentence
 from refjs.conform.run import Report
@@ -59,7 +60,7 @@ def findings_under(
         replace(each, excused=baseline.get(_name_of(each), old.get(index, by_vector.get(index))))
         for index, each in enumerate(failures)
     ]
-    return [_excused_as_a_whole(finding, baseline) for finding in findings_of(marked, report)]
+    return [_excused_as_a_whole(finding, baseline) for finding in findings_of(marked, Passes(report))]
 
 
 def _name_of(failure: Deviation) -> str:

@@ -37,10 +37,14 @@ NEVER_RIGHT: Final = "no vector got this right"
 CONTAINS: Final = "same symptom, and the test contains a simpler failing test"
 SAME_TRIGGER: Final = "the test contains a minimal failing trace"
 SAME_RELEASES: Final = "same rule, and the same nats-server releases fail it"
+SAME_STACK: Final = "same stack trace"
 CONSEQUENCE: Final = "occurs only together with the main failure"
 
 _NOT_FOUND: Final = frozenset({"404", "408", "10014", "10037", "10059", "10071"})
 """Errors that describe the state of the server. They say nothing about how it got into that state."""
+_STACK_LINES: Final = 3
+_VARYING: Final = re.compile(r"0x[0-9a-f]+\??|goroutine \d+")
+"""Matches the parts of a stack trace that differ between two crashes with one cause."""
 _NUMBER: Final = re.compile(r"\d+")
 
 
@@ -60,7 +64,9 @@ class _Node:
 
     @cached_property
     def settings(self) -> frozenset[Setting]:
-        return frozenset(settings_of(self.failure.earlier))
+        # A create and an update validate a configuration in the same way.
+        ignored = {Setting("STREAM.UPDATE")} if self.check[:2] == ("STREAM.CONFIG", Kind.ACCEPTED) else set()
+        return frozenset(settings_of(self.failure.earlier)) - ignored
 
     @cached_property
     def kinds(self) -> frozenset[Setting]:
@@ -94,21 +100,34 @@ class _Node:
 
 def deviations_of(report: Report, cases: Mapping[str, Case]) -> list[Deviation]:
     """Return the findings of a run of vectors. ``cases`` holds the generated cases by vector ID."""
-    return findings_of(of_vectors(report, cases), report)
+    return findings_of(of_vectors(report, cases), Passes(report))
 
 
-def findings_of(failures: Sequence[Deviation], report: Report | None = None) -> list[Deviation]:
+def findings_of(failures: Sequence[Deviation], passes: Passes | None = None) -> list[Deviation]:
     """Group ``failures`` into findings, and return the finding to fix first at the front.
 
-    The failures of one test must be in the order in which they occurred. ``report`` holds the vector verdicts.
+    The failures of one test must be in the order in which they occurred.
     """
     nodes = [_Node(failure, position) for position, failure in enumerate(failures)]
     _join_equal(nodes, lambda node: node.failure.id, SAME_ID)
     harmful = [node for node in nodes if node.failure.imitation is None and not node.failure.missing]
-    _link_tests(harmful, Passes(report), report)
+    _link_tests(harmful, passes or Passes(None))
     consequences = _attach_consequences(harmful)
     groups = _grouped(nodes, lambda node: id(node.root))
     return by_urgency([_finding(group, consequences) for group in groups])
+
+
+def with_crashes_merged(findings: Iterable[Deviation]) -> list[Deviation]:
+    """Merge the crashes whose logs show the same stack trace. Those logs exist only after the reproductions ran."""
+    merged: dict[Hashable, Deviation] = {}
+    for finding in sorted(findings, key=lambda each: (each.test is None, not each.reproduced)):
+        has_stack = finding.log.count("\n") >= _STACK_LINES
+        key = _VARYING.sub("", finding.log) if has_stack else id(finding)
+        first = merged.setdefault(key, finding)
+        if first is not finding:
+            failures = [*first.failures, *(replace(each, evidence=SAME_STACK) for each in finding.failures)]
+            merged[key] = replace(first, failures=failures, explains=first.explains + finding.explains)
+    return list(merged.values())
 
 
 def by_urgency(findings: Iterable[Deviation]) -> list[Deviation]:
@@ -136,7 +155,7 @@ def _join_equal(nodes: Iterable[_Node], key: Callable[[_Node], Hashable], eviden
 # ---------------------------------------------------------------------------------- evidence across several tests
 
 
-def _link_tests(nodes: Sequence[_Node], passes: Passes, report: Report | None) -> None:
+def _link_tests(nodes: Sequence[_Node], passes: Passes) -> None:
     specific = [node for node in nodes if node.symptom.expected not in GENERIC_CODES]
     _join_equal(specific, lambda node: (node.rule, node.check) if node.rule else None, SAME_RULE)
     _join_equal(nodes, _wrong_error, SAME_ERROR)
@@ -145,8 +164,8 @@ def _link_tests(nodes: Sequence[_Node], passes: Passes, report: Report | None) -
         _link_to_simpler(alike, passes)
     firsts = [first for first, *_ in _grouped(nodes, lambda node: node.test)]
     _link_to_minimal(firsts)
-    if report is not None and report.profile.version in RELEASES:
-        known = defects_of(report.profile.version)
+    if passes.version in RELEASES:
+        known = defects_of(passes.version)
         failing = [node for node in firsts if node.failure.vector in known]
         _join_equal(failing, lambda node: (node.rule, tuple(node.failure.releases)), SAME_RELEASES)
 
@@ -227,12 +246,14 @@ def _attach_consequences(nodes: Sequence[_Node]) -> set[int]:
     firsts = {key: {node.test: node for node in reversed(group)} for key, group in groups.items()}
     simplest = {key: min(group, key=lambda node: node.simplicity).test for key, group in groups.items()}
     in_test = {each[0].test: [(id(node.root), node) for node in each] for each in _grouped(nodes, lambda n: n.test)}
+    rules_of = {key: {node.rule for node in tests.values()} for key, tests in firsts.items()}
+    of_one_rule = {key for key, found in rules_of.items() if len(found) == 1 and "" not in found}
     attached: set[int] = set()
     for key, group in groups.items():
         own = firsts[key]
         for other, _ in in_test[group[0].test]:
             if groups[other][0].root is not group[0].root and own.keys() <= firsts[other].keys():
-                is_inseparable = simplest[other] in own
+                is_inseparable = simplest[other] in own or other in of_one_rule
                 if all(
                     _follows(node, firsts[other][test], is_inseparable=is_inseparable) for test, node in own.items()
                 ):
@@ -247,7 +268,8 @@ def _attach_consequences(nodes: Sequence[_Node]) -> set[int]:
 def _follows(node: _Node, cause: _Node, *, is_inseparable: bool) -> bool:
     """Return whether ``node`` can result from ``cause`` in the same test.
 
-    ``is_inseparable`` is True if even the simplest test that shows ``cause`` also shows ``node``.
+    ``is_inseparable`` is False if ``cause`` is so widespread that it may be in the same test by chance. It is True if
+    all tests that show ``cause`` check one rule, or if even the simplest of them also shows ``node``.
     """
     if not _is_state(node) or not _is_state(cause):
         return False

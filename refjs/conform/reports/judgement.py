@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from typing import NamedTuple
 
@@ -11,13 +11,13 @@ from msgspec import structs
 
 from refjs.conform import report
 from refjs.conform.deviation import Deviation, Severity
-from refjs.conform.internal_error import INTERNAL_ERROR, recorded
+from refjs.conform.internal_error import INTERNAL_ERROR, InternalError, recorded
 from refjs.conform.levels import Level
 from refjs.conform.redaction import Secrets, public_target
 from refjs.conform.reports import baseline
 from refjs.conform.reports.confirmation import confirmed
 from refjs.conform.reports.contrast import ENDINGS
-from refjs.conform.reports.grouping import by_urgency
+from refjs.conform.reports.grouping import by_urgency, with_crashes_merged
 from refjs.conform.reports.results import Results
 from refjs.conform.run import IMITATION, Outcome, Report, Verdict
 from refjs.conform.scorecard import Scorecard, scorecard_of
@@ -63,8 +63,9 @@ def judge(results: Results, accepted: Mapping[str, str], wanted: Collection[Leve
     excused = [each for each in findings if each.excused is not None]
     new = [each for each in findings if each.excused is None]
     if results.can_reproduce:
-        with recorded(results.errors, "running the reproductions"):
-            new = by_urgency(confirmed(new, results))
+        # Ctrl-C skips the reproductions, but the reports are still written.
+        with suppress(KeyboardInterrupt), recorded(results.errors, "running the reproductions"):
+            new = by_urgency(with_crashes_merged(confirmed(new, results)))
     tolerated = [] if strict else [each for each in new if each.severity is Severity.IMITATION]
     failing = [each for each in new if strict or each.severity is not Severity.IMITATION]
     verdicts = results.verdicts and _final_verdicts(results.verdicts, findings, strict=strict)
@@ -86,9 +87,13 @@ def errors_of(results: Results) -> list[dict[str, str]]:
     """Return the internal errors so far as JSON objects. An error that occurred several times is listed once."""
     secrets = Secrets.of(results.url, results.start)
     errors = [*(results.verdicts.errors if results.verdicts else ()), *results.errors]
-    counts, firsts = Counter(each.stack for each in errors), {each.stack: each for each in reversed(errors)}
-    repeats = {stack: f" It occurred {report.counted(count, 'time')}." * (count > 1) for stack, count in counts.items()}
-    return [{"sentence": secrets.redact(f"{firsts[stack]}{repeats[stack]}"), "stack": stack} for stack in counts]
+    alike: dict[str, list[InternalError]] = {}
+    for error in errors:
+        alike.setdefault(error.stack, []).append(error._replace(error=report.shorten(secrets.redact(error.error))))
+    return [
+        {"sentence": f"{first}{f' It occurred {len(more) + 1:,} times.' if more else ''}", "stack": stack}
+        for stack, (first, *more) in alike.items()
+    ]
 
 
 def redacted(failure: Deviation, secrets: Secrets) -> Deviation:

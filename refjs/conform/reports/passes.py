@@ -23,6 +23,8 @@ class Passes:
             each.entry.vector for each in outcomes if each.verdict is Verdict.PASSED or each.reason == IMITATION
         ]
         self.ran = report is not None
+        self.version = "" if report is None else report.profile.version
+        """The version that the server reports."""
 
     def received(self, token: str, kinds: frozenset[Setting] = frozenset()) -> bool:
         """Return whether a passed vector used all the setting ``kinds`` and checked ``token``.

@@ -22,9 +22,10 @@ _OWNERS: Final = {
 """The word under which the fields of a request are listed. A field means the same in a create and in an update."""
 _PLAIN_REQUESTS: Final = frozenset({*_OWNERS, "STREAM.INFO", "CONSUMER.INFO"} - {"STREAM.UPDATE"})
 _PLAIN_FIELDS: Final = frozenset({"name", "stream_name", "durable_name", "storage"})
-_DEFAULTS: Final = (("ack_policy", "explicit"), ("retention", "limits"), ("batch", 1))
+_DEFAULTS: Final = (("ack_policy", "explicit"), ("retention", "limits"), ("batch", 1), ("action", ""))
 _ENUMS: Final = ("policy", "retention", "discard", "compression")
 _PLAIN_SUBJECT: Final = re.compile(r"[A-Za-z0-9_%{}-]+(\.([A-Za-z0-9_%{}-]+|[*>]))*")
+_TIME: Final = re.compile(r"\{@\d+\}|\d{4}-\d\d-\d\dT.*")
 _LARGE: Final = 1000
 
 
@@ -97,4 +98,6 @@ def _is_plain(name: str, value: Json) -> bool:
 
 
 def _as_text(value: Json) -> str:
+    if isinstance(value, str) and _TIME.fullmatch(value):  # No two tests use the same time.
+        return "a time"
     return json.dumps(value, ensure_ascii=False).replace("{{u}}", MARK)

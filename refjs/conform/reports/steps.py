@@ -15,6 +15,7 @@ from refjs.conform.report import counted
 from refjs.conform.reports.contrast import endpoint, short
 from refjs.conform.reports.settings import Setting, fields_of, settings_of
 from refjs.conform.reports.vector_steps import as_trace_step
+from refjs.conform.traces.moments import MOMENT
 from refjs.conform.traces.trace import Ack, Confirm, Request, Restart, Step, Subscribe, Trace, Unsubscribe
 
 _MARK: Final = re.compile(r"(?:%|\{\{u\}\})\.(?=[^\s`])|\.(?:%|\{\{u\}\})(?![\w-])|%|\{\{u\}\}")
@@ -36,6 +37,7 @@ _ACTIONS: Final = {
     "CONSUMER.CREATE": "create or update consumer {1} on stream {0}",
     "CONSUMER.DURABLE.CREATE": "create or update consumer {1} on stream {0}",
     "CONSUMER.DELETE": "delete consumer {1}",
+    "CONSUMER.PAUSE": "pause or resume consumer {1}",
     "CONSUMER.INFO": "get the info of consumer {1}",
     "CONSUMER.MSG.NEXT": "pull from consumer {1}",
 }
@@ -99,6 +101,8 @@ def _value(name: str, value: Json) -> str:
     if type(value) is int and value > 0 and name.endswith(_DURATIONS):
         exact = (f"{value // size} {unit}" for unit, size in _UNITS if value % size == 0)
         return next(exact, f"{value} ns")
+    if isinstance(value, str) and (moment := MOMENT.fullmatch(value)):
+        return f"{_value('age', int(moment[1]) * 10**6)} after the start"
     return short(value, _SHOWN) if value != "" else '""'
 
 

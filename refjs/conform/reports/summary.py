@@ -15,7 +15,7 @@ from refjs.conform.owned.server import HUNG
 from refjs.conform.reports.contrast import MOMENT, Contrast, Kind, contrast_of, endpoint, error_of, is_read, step_of
 from refjs.conform.reports.steps import capitalised, name_of_step, plain, shown
 from refjs.conform.traces.compare import body_of
-from refjs.conform.traces.trace import Request, Step, Subscribe
+from refjs.conform.traces.trace import Ack, Request, Restart, Step, Subscribe
 
 _CREATES: Final = ("STREAM.CREATE", "CONSUMER.CREATE", "CONSUMER.DURABLE.CREATE")
 _PULL: Final = "CONSUMER.MSG.NEXT"
@@ -77,7 +77,9 @@ def _last_change(failure: Deviation, step: Step | None) -> str:
     """Describe the last request or restart that changed the state before a step that reads it."""
     if step is None or not (is_read(step) or endpoint(step) == _PULL):
         return ""
-    before = [each for each in failure.earlier if each.at < step.at and not isinstance(each, Subscribe)]
+    # A pull request waits, so the steps that follow it matter too.
+    before = [each for each in failure.earlier if each.at < step.at or (each is not step and not is_read(step))]
+    before = [each for each in before if isinstance(each, Request | Ack | Restart) and endpoint(each) != _PULL]
     changes = [each for each in before if not is_read(each) and not _is_plain_publish(each)]
     return name_of_step(changes[-1]) if changes and endpoint(changes[-1]) not in _CREATES else ""
 
