@@ -13,9 +13,9 @@ from refjs.wire import client as wire
 from refjs.wire.client import ClientParser, ErrReceived, InfoReceived, PongReceived
 from sim.clients.application import RETRY_NS, Application
 from sim.clients.session import Answer, Caller, NoAnswer, Session, no_responders
-from sim.cluster import realm
 from sim.histories.records import AccountChanged, AccountChangeSent, LoginTried
 from sim.plans.actions import ADMINISTRATOR
+from sim.world import realm
 from sim.world.scheduler import Line
 
 _ACCOUNTS: Final = ("red", "green", "blue")

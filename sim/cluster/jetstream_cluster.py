@@ -57,7 +57,7 @@ from refjs.types.units import MILLISECOND, SECOND, Nanos, ServerId
 from sim.checkers.online.leaks import check_leaks
 from sim.checkers.online.replica_audit import Auditor, Store
 from sim.clients.tenants import Tenants
-from sim.cluster import final_state, realm
+from sim.cluster import final_state
 from sim.cluster.configuration import Configuration
 from sim.cluster.console import Console
 from sim.cluster.deployment import Port, Served
@@ -70,6 +70,7 @@ from sim.faults.targets import Reply
 from sim.histories.history import History
 from sim.histories.records import Mark, Marked
 from sim.plans.actions import Action
+from sim.world import realm
 from sim.world.capture import Capture
 from sim.world.clock import Clock
 from sim.world.disk import SimDisk

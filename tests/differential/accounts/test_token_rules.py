@@ -259,7 +259,8 @@ def answering(service: Session, signer: Key, user_jwt: Callable[[str], str]) -> 
             for message in service.take(1, 0.05):
                 request = json.loads(payload_of(message.payload.decode()))["nats"]
                 requests.append(request)
-                body = {"claims": {"aud": request["server_id"]["id"]}, "jwt": user_jwt(request["user_nkey"])}
+                claims = {"aud": request["server_id"]["id"]}
+                body: dict[str, object] = {"claims": claims, "jwt": user_jwt(request["user_nkey"])}
                 service.pub(message.reply, token("authorization_response", request["user_nkey"], signer, body).encode())
 
     service.sub("$SYS.REQ.USER.AUTH")
@@ -297,7 +298,7 @@ def test_callout_users_have_tags_and_depend_on_the_servers_tags() -> None:
 
     def scenario(kind: Kind) -> list[Any]:
         with serving(kind, base + "server_tags: [A, b]") as site:
-            service, system = (site.connect(user=name, **{"pass": "p"}) for name in ("auth", "s"))
+            service, system = (site.connect(None, user=name, **{"pass": "p"}) for name in ("auth", "s"))
             with answering(service, issuer, user_jwt) as requests:
                 site.connect(user="bob")
                 seen = [shown(system), requests[0]["server_id"]["tags"]]

@@ -73,7 +73,10 @@ def test_imports_cross_servers(tmp_path: Path, kinds: tuple[ResolverKind, ...]) 
     site = OperatorNet(tmp_path, *kinds)
     tracked = {"subject": "svc", "type": "service", "service_latency": {"sampling": 100, "results": "latency"}}
     exporter = site.account(exports=[tracked, {"subject": "news", "type": "stream"}])
-    imports = [{"subject": "svc", "type": "service", "share": True}, {"subject": "news", "type": "stream"}]
+    imports: list[dict[str, object]] = [
+        {"subject": "svc", "type": "service", "share": True},
+        {"subject": "news", "type": "stream"},
+    ]
     importer = site.account(imports=[{**each, "account": exporter.public} for each in imports])
     net = site.start()
     caller = site.login("n2", importer, name="caller")

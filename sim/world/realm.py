@@ -14,7 +14,7 @@ from refjs.account.claims.nkey import Role, decode_public, encode_public
 from refjs.account.config import SecurityConfig, TrustConfig
 from refjs.account.external_services import LOOKUP_TIMEOUT
 from refjs.types.units import MINUTE, SECOND, Nanos
-from sim.world.clock import EPOCH_NS
+from sim.world.world import EPOCH_NS
 
 _UNLIMITED: Final = dict.fromkeys(("subs", "data", "payload", "imports", "exports", "conn", "leaf"), -1)
 _JETSTREAM: Final = dict.fromkeys(("mem_storage", "disk_storage", "streams", "consumer"), -1)
