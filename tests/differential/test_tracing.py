@@ -127,6 +127,7 @@ async def _play(server: Deployment) -> Seen:
 
 
 @pytest.mark.req("PRO-TRC-001", "CFG-TOP-006")
+@pytest.mark.layouts(ci="cluster-callout")
 def test_both_servers_trace_alike(servers: Servers) -> None:
     """A trace tells who published, what was mapped, which account, stream and subscriber got it, or why none did."""
     with servers.pair(CONFIG) as pair:

@@ -98,13 +98,15 @@ FAMILIES: Final = ("standalone", "cluster", "operator", "callout", "leaf")
 """The families of a test that does not name its own."""
 
 
-def chosen(test: str, families: Sequence[str] = FAMILIES, ci: str = "", *, alternate: bool = False) -> list[Layout]:
+def chosen(
+    test: str, families: Sequence[str] = FAMILIES, ci: str = "", *, alternate: bool = False, every: bool = False
+) -> list[Layout]:
     """Return the layouts of ``families`` on which the test named ``test`` runs.
 
     By default the test gets the standalone layout, one cluster layout and one leaf node layout. The choice depends on
     the name, so that the tests together cover all layouts. The test also gets the layout named ``ci``.
-    With ``alternate``, it gets either a cluster or a leaf node layout. ``REFJS_LAYOUTS`` replaces this choice with a
-    comma-separated list of globs.
+    With ``alternate``, it gets either a cluster or a leaf node layout, and with ``every`` it gets all layouts.
+    ``REFJS_LAYOUTS`` replaces this choice with a comma-separated list of globs.
     """
     suitable = [layout for layout in LAYOUTS if layout.family in families]
     if globs := os.environ.get("REFJS_LAYOUTS"):
@@ -116,7 +118,7 @@ def chosen(test: str, families: Sequence[str] = FAMILIES, ci: str = "", *, alter
     if alternate and groups:
         groups = [groups[(number >> 16) % len(groups)]]
     picked = [STANDALONE, *(among[number % len(among)] for among in groups)]
-    return [layout for layout in suitable if layout in picked or layout.name == ci]
+    return [layout for layout in suitable if every or layout in picked or layout.name == ci]
 
 
 def marks_of(layout: Layout, ci: str = "") -> list[pytest.MarkDecorator]:

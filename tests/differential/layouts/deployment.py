@@ -38,6 +38,7 @@ class Deployment(ABC):
     host: Final = HOST
     servers: dict[str, ServerProcess]
     """The server processes by name, for a test that needs a particular one."""
+    _restarted = Restart.NONE
 
     @property
     @abstractmethod
@@ -49,8 +50,8 @@ class Deployment(ABC):
         """Start the servers, and wait until they are connected and JetStream is available."""
 
     @abstractmethod
-    def prepare(self, restart: Restart) -> None:
-        """Get ready for the next test: restart servers if that has not happened yet."""
+    def restart(self, which: Restart) -> None:
+        """Restart ``n1`` or all servers, and wait as ``start`` does."""
 
     @abstractmethod
     def _configure(self, config: str) -> None:
@@ -69,6 +70,12 @@ class Deployment(ABC):
             for name, server in self.servers.items()
             for line in [line for line in server.log.splitlines() if "[INF]" not in line][-_LINES_SHOWN:]
         )
+
+    def prepare(self, restart: Restart) -> None:
+        """Get ready for the next test. Restart servers unless that has already happened."""
+        if restart is not self._restarted:
+            self._restarted = restart
+            self.restart(restart)
 
     def await_idle(self) -> None:
         """Wait until the servers have finished all pending work."""
@@ -115,8 +122,8 @@ class Standalone(Deployment):
     def start(self) -> None:
         self._server.start()
 
-    def prepare(self, restart: Restart) -> None:
-        assert restart is Restart.NONE
+    def restart(self, which: Restart) -> None:
+        self._server.restart()
 
     def _configure(self, config: str) -> None:
         (self._server.home / "server.conf").write_text(config, encoding="utf-8")
@@ -141,7 +148,6 @@ class Network(Deployment):
         self._relay = Relay(
             [Destination(each.client_port, partial(self._rewrite, each)) for each in self._in_turn], self.await_idle
         )
-        self._restarted = Restart.NONE
         self._usage_is_stale = False
 
     @property
@@ -154,13 +160,14 @@ class Network(Deployment):
             upload(self._positions[1].client_port, self._plan.system_user, self._plan.uploads.values())
             self.await_idle()
 
+    def restart(self, which: Restart) -> None:
+        positions = self._positions if which is Restart.ALL else self._positions[:1]
+        for position in reversed(positions):
+            self.servers[position.name].stop()
+        self._start(positions)
+
     def prepare(self, restart: Restart) -> None:
-        if restart is not self._restarted:
-            self._restarted = restart
-            positions = self._positions if restart is Restart.ALL else self._positions[:1]
-            for position in reversed(positions):
-                self.servers[position.name].stop()
-            self._start(positions)
+        super().prepare(restart)
         self._relay.accepted = 0
 
     def close(self) -> None:

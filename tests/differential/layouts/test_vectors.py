@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final
 
 import pytest
@@ -29,7 +30,7 @@ def _failures(deployment: Deployment, entry: corpus.Entry) -> list[Failure]:
 
 @pytest.mark.layouts("cluster", "replicated", "operator", "callout", "leaf")
 @pytest.mark.parametrize("entry", ENTRIES, ids=lambda entry: entry.path)
-def test_vector(servers: Servers, entry: corpus.Entry) -> None:
+def test_vector(servers: Servers, entry: corpus.Entry, record_property: Callable[[str, object], None]) -> None:
     """refjs meets every expectation of a vector that nats-server meets in the same layout."""
     release = followed().release
     if reason := corpus.reason_to_skip(
@@ -39,5 +40,6 @@ def test_vector(servers: Servers, entry: corpus.Entry) -> None:
     with servers.pair(reuse=True) as (real, ours):
         failures = _failures(ours, entry)
         expected = _failures(real, entry) if failures else []
+    record_property("unmet by nats-server", len(expected))
     unmet = {(failure.location, failure.expected) for failure in expected}
     assert [failure for failure in failures if (failure.location, failure.expected) not in unmet] == []

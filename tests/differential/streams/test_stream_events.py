@@ -91,6 +91,7 @@ def _as_in_a_cluster(found: list[str]) -> list[str]:
 
 
 @pytest.mark.req("EVT-GEN-001", "EVT-GEN-004", "EVT-ADV-001", "EVT-ADV-002", "EVT-ADV-003", "EVT-ADV-009")
+@pytest.mark.layouts(ci="cluster")
 def test_streams_and_requests_are_told_alike(servers: Servers) -> None:
     """Each request leaves an audit, and each change its advisory, with the same type, members and values."""
     with servers.pair() as pair:
