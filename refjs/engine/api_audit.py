@@ -27,7 +27,7 @@ _NOT_AUDITED: Final = (b"$JS.API.CONSUMER.MSG.NEXT.", b"$JS.API.DIRECT.GET.")
 _OPEN_MAX: Final = 1024
 """The maximum number of API requests that are recorded while they wait for a response.
 
-When the limit is reached, all recorded requests are discarded, so that unanswered requests cannot leak memory.
+When the limit is reached, the oldest request is discarded, so that unanswered requests cannot leak memory.
 """
 
 _Asked: TypeAlias = "tuple[str, str, str]"
@@ -52,7 +52,7 @@ class ApiAudit:
         if not account.has_interest(_SUBJECT):
             return
         if len(self._open) >= _OPEN_MAX:
-            self._open.clear()
+            del self._open[next(iter(self._open))]
         self._open[account.name, reply] = (subject, body.decode(errors="replace"), self.client_of(account))
 
     def client_of(self, account: Account) -> str:

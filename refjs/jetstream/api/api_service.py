@@ -44,6 +44,9 @@ If a pull request or a direct get request reaches no consumer or stream, the cli
 _DIRECTIVES: Final = ("META.", "SERVER.", "ACCOUNT.PURGE.", "ACCOUNT.STREAM.")
 """The subject prefixes of the API requests that only the system account may send."""
 
+_ANSWERED_BY_STREAM_LEADER: Final = ("stream_create_response", "stream_update_response", "stream_restore_response")
+"""The responses that any server may have to send and audit, although the meta leader handles the request."""
+
 _ANY_NUMBER: Final = -1
 
 
@@ -145,7 +148,8 @@ class ApiService:
             self._for_stream = _without(newer, _FOR_STREAM_ONLY if self._is_standalone else _FOR_STREAM)
         self._subscriptions: list[Subscription] = []
         self._subscribe(Subscription(_WHOLE, sink=self.receive, local=True))
-        if not self._is_standalone:
+        self._was_borrowed = not enabled and self._is_borrowed()
+        if not self._is_standalone and not self._was_borrowed:
             self._attract()
         if engine.options.domain:
             domain = f"$JS.{engine.options.domain}.API.>".encode()
@@ -160,6 +164,10 @@ class ApiService:
         for subscription in self._subscriptions:
             self._streams.account.unsubscribe(subscription)
         self._subscriptions = []
+
+    def is_outdated(self) -> bool:
+        """Return whether an account without JetStream has added or removed its import of another account's API."""
+        return not self._enabled and self._is_borrowed() is not self._was_borrowed
 
     def _attract(self) -> None:
         """Subscribe to the API subjects so that other servers route API requests to this server.
@@ -202,6 +210,8 @@ class ApiService:
                 if self._meta.leads() or self._engine.cluster_view.without_leader():
                     refusal = None if self._meta.leads() else table.CLUSTER_NOT_AVAIL
                     self._serve(endpoint, tokens, message, refusal)
+                elif endpoint.kind in _ANSWERED_BY_STREAM_LEADER:
+                    self._record_for_audit(tokens, message)
                 return True
         for endpoint in self._for_stream:
             if _fits(endpoint, tokens):
@@ -226,9 +236,12 @@ class ApiService:
         imports = self._streams.account.config.service_imports
         return any(matches(service_name(item), _INFO_REQUEST) for item in imports)
 
+    def _record_for_audit(self, tokens: list[str], message: Message) -> None:
+        self._engine.audit.asked(self._streams.account, f"$JS.API.{'.'.join(tokens)}", message.reply, message.payload())
+
     def _serve(self, endpoint: _Endpoint, tokens: list[str], message: Message, refusal: ApiError | None) -> None:
         rest = tokens[len(endpoint.words) :]
-        self._engine.audit.asked(self._streams.account, f"$JS.API.{'.'.join(tokens)}", message.reply, message.payload())
+        self._record_for_audit(tokens, message)
         from refjs.jetstream.api.request import ApiRequest  # noqa: PLC0415 - loaded on first use
 
         request = ApiRequest(self._engine, self._streams, endpoint.kind, rest, message)

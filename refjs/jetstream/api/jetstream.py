@@ -102,6 +102,9 @@ class JetStream(AccountWatcher):
         elif enabled:
             self._services.pop(account.name).close()
             self._enable(account)
+        elif account.name in self._services and self._services[account.name].is_outdated():
+            self._services.pop(account.name).close()
+            self._refuse(account)
 
     def account_removed(self, account: Account) -> None:
         account.observers.remove(self._interest_changed)

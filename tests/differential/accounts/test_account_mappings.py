@@ -20,6 +20,8 @@ from tests.differential.accounts.scenes import play_both
 from tests.differential.layouts.pool import Servers
 
 pytestmark = pytest.mark.peer
+WITHOUT_JWTS = ("standalone", "cluster", "callout", "leaf")
+"""An account JWT cannot contain some of the mappings below."""
 
 
 def _mapping(source: str, *targets: MapTarget) -> MappingConfig:
@@ -78,6 +80,7 @@ _SCENE = [
 
 
 @pytest.mark.req("PRO-ACC-005", "PRO-ACC-010", "CFG-TOP-007", "STR-TRF-002")
+@pytest.mark.layouts(*WITHOUT_JWTS)
 def test_mapped_messages(servers: Servers) -> None:
     """What clients publish goes where the mappings say, for plain messages, requests and streams alike."""
     ours, theirs = play_both(servers, _MAPPED, _SCENE)
@@ -86,6 +89,7 @@ def test_mapped_messages(servers: Servers) -> None:
 
 
 @pytest.mark.req("PRO-ACC-005", "PRO-PRM-001")
+@pytest.mark.layouts(*WITHOUT_JWTS)
 def test_permissions_see_the_mapped_subject(servers: Servers) -> None:
     """A publisher needs leave for what the subject becomes, and none for what it was."""
     foo = Permissions(publish=SubjectRule(("foo",)))

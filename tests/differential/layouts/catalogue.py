@@ -125,4 +125,5 @@ def marks_of(layout: Layout, ci: str = "") -> list[pytest.MarkDecorator]:
     """Return the marks of a test in ``layout``. CI runs the standalone layout and the layout named ``ci``."""
     if layout == STANDALONE:
         return []
-    return [pytest.mark.peer(DEFAULT.release), pytest.mark.long if layout.name == ci else pytest.mark.slow]
+    duration = pytest.mark.long if layout.name == ci else pytest.mark.slow
+    return [pytest.mark.multi_server, pytest.mark.peer(DEFAULT.release), duration]

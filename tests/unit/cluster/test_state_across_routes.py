@@ -7,8 +7,16 @@ from typing import Any
 
 import pytest
 
-from refjs.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
+from refjs.account.config import (
+    AccountConfig,
+    JetStreamLimits,
+    SecurityConfig,
+    ServiceExport,
+    ServiceImport,
+    UserConfig,
+)
 from refjs.cluster.events import PeerFound
+from refjs.engine.events import SecurityChanged
 from refjs.types.capability import Capability
 from refjs.types.units import SECOND, ServerId
 from tests.support.cluster_net import Client, ClusterNet, cluster
@@ -106,3 +114,43 @@ def test_a_cluster_looks_up_a_stream_before_it_reads_the_request() -> None:
     assert client.api("STREAM.NAMES")["streams"] is None
     client.api("STREAM.CREATE.S", {"name": "S"})
     assert client.api("STREAM.NAMES", {"offset": 7})["streams"] == []
+
+
+@pytest.mark.req("EVT-ADV-001")
+def test_a_create_is_audited_whichever_server_hosts_the_stream() -> None:
+    """Each create and update has one audit advisory, although the stream's leader sends the response."""
+    net = cluster(security=SECURITY)
+    client, listener = net.connect("n1", "a"), net.connect("n2", "a")
+    listener.sub("$JS.EVENT.ADVISORY.API")
+    net.run(SECOND)
+    endpoints = [f"STREAM.{verb}.S{number}" for number in range(6) for verb in ("CREATE", "UPDATE")]
+    leaders = {client.api(each, {"name": each[-2:]})["cluster"]["leader"] for each in endpoints}
+    net.run(SECOND)
+    assert leaders - {net.leader()}
+    audits = [json.loads(each) for each in listener.take()]
+    assert sorted((each["subject"][8:], each["client"]["user"]) for each in audits) == sorted(
+        (each, "a") for each in endpoints
+    )
+
+
+@pytest.mark.req("PRO-ACC-004", "STR-API-012")
+def test_a_request_outside_an_imported_api_has_no_responders() -> None:
+    """While an account without JetStream imports another's API, other servers do not attract its other requests."""
+
+    def security(*imports: ServiceImport) -> SecurityConfig:
+        exporter = AccountConfig("A", jetstream=JetStreamLimits(), service_exports=(ServiceExport("$JS.API.>"),))
+        return SecurityConfig(
+            accounts=(exporter, AccountConfig("E", users=(UserConfig("e", "e"),), service_imports=imports))
+        )
+
+    net = cluster(security=security(ServiceImport("A", "$JS.API.INFO")))
+    client = net.connect(net.followers()[0], "e")
+    inbox = client.ask("$JS.API.STREAM.NAMES")
+    net.run(SECOND)
+    answer = client.answer(inbox)
+    assert answer is not None
+    assert answer.headers.startswith(b"NATS/1.0 503")
+    for name in net.names:
+        net.step(name, SecurityChanged(security()))
+    net.run(SECOND)
+    assert client.api("STREAM.NAMES")["error"]["err_code"] == 10039
