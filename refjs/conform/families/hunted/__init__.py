@@ -1,0 +1,38 @@
+"""The families of test cases that only ``refjs conform hunt`` plays.
+
+These cases are long or numerous, so they are neither converted to vectors nor played in the simulator. Each family is a
+fixed set, so that every case can be checked against nats-server.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from refjs.conform.families.hunted import (
+    filters,
+    lifetimes,
+    odd_values,
+    reserved_headers,
+    side_effects,
+    traffic,
+    volume,
+)
+from refjs.conform.families.needs import needed_level
+from refjs.conform.traces.builder import Case, Family
+from refjs.types.profile import DEFAULT, Profile
+
+FAMILIES: Final[tuple[Family, ...]] = (
+    side_effects.cases,
+    lifetimes.cases,
+    filters.cases,
+    reserved_headers.cases,
+    odd_values.cases,
+    volume.cases,
+    traffic.cases,
+)
+
+
+def cases(profile: Profile = DEFAULT) -> Iterator[Case]:
+    """Yield every case that applies to the nats-server release of ``profile``."""
+    return (case for family in FAMILIES for case in family() if needed_level(case.trace) <= profile.api_level)

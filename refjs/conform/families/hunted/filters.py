@@ -1,0 +1,91 @@
+"""Test cases with random sets of wildcard filters over subjects of one to four tokens."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from random import Random
+from typing import Final
+
+from refjs.conform.families.consumers.requests import FAR, create_consumer, info, pull
+from refjs.conform.families.hunted.steps import chance
+from refjs.conform.families.streams.shapes import STORAGES
+from refjs.conform.traces.builder import Case, TraceBuilder
+
+_EACH: Final = 60
+_MESSAGES: Final = 12
+_TOKENS: Final = ("a", "b", "ab")
+"""One token is a prefix of another, which matters to servers that index subjects in a radix tree."""
+
+
+def _subject(random: Random) -> str:
+    return ".".join(["%", *random.choices(_TOKENS, k=random.randint(1, 4))])
+
+
+def _filter(random: Random, subjects: Sequence[str]) -> str:
+    """Return a filter that is derived from one of ``subjects``, so that it usually matches something."""
+    tokens = [random.choice((token, token, "*")) for token in random.choice(subjects).split(".")[1:]]
+    if not random.randrange(3):
+        tokens[random.randrange(len(tokens)) :] = [">"]
+    return ".".join(["%", *tokens])
+
+
+def _consume(policy: str) -> Callable[[TraceBuilder, Sequence[str]], None]:
+    def use(trace: TraceBuilder, filters: Sequence[str]) -> None:
+        for name, chosen in (("C", filters), ("D", filters[:2]), ("E", filters[-1:])):
+            create_consumer(trace, {"filter_subjects": [*chosen], "deliver_policy": policy, "ack_wait": FAR}, name)
+            pull(trace, _MESSAGES + 1, name, no_wait=True)
+
+    return use
+
+
+def _work(trace: TraceBuilder, filters: Sequence[str]) -> None:
+    for number, subject in enumerate(filters):
+        create_consumer(trace, {"filter_subject": subject}, f"C{number}")
+
+
+def _read(trace: TraceBuilder, filters: Sequence[str]) -> None:
+    for subject in filters:
+        trace.ask("STREAM.INFO.%S", {"subjects_filter": subject})
+        trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": subject})
+        trace.ask("STREAM.MSG.GET.%S", {"next_by_subj": subject, "seq": 5})
+
+
+def _read_last(trace: TraceBuilder, filters: Sequence[str]) -> None:
+    trace.ask("DIRECT.GET.%S", {"multi_last": [*filters]})
+    trace.ask("DIRECT.GET.%S", {"multi_last": [*filters], "up_to_seq": 8})
+    trace.ask("DIRECT.GET.%S", {"batch": 4, "seq": 2, "next_by_subj": filters[0]})
+
+
+def _purge(trace: TraceBuilder, filters: Sequence[str]) -> None:
+    create_consumer(trace, {"filter_subject": filters[-1]})
+    for subject, limit in zip(filters, ({"keep": 1}, {"seq": 8}, {}), strict=False):
+        trace.ask("STREAM.PURGE.%S", {"filter": subject, **limit})
+        trace.look()
+    info(trace)
+
+
+_USES: Final[Mapping[str, tuple[Callable[[TraceBuilder, Sequence[str]], None], str, str]]] = {
+    "all": (_consume("all"), "Consumers deliver all messages", "CON-CFG-011"),
+    "last": (_consume("last"), "Consumers start at the last message", "CON-POS-002"),
+    "last_per_subject": (_consume("last_per_subject"), "Consumers start at each subject's last message", "CON-POS-006"),
+    "workqueue": (_work, "A work queue accepts only consumers that do not overlap", "STR-RET-002"),
+    "read": (_read, "Messages are counted and read", "STR-MGET-005"),
+    "multi_last": (_read_last, "Direct gets return batches", "STR-DIR-010"),
+    "purge": (_purge, "Messages are purged", "STR-PRG-007"),
+}
+
+
+def cases() -> Iterator[Case]:
+    """Yield a fixed number of random cases for each use of filters."""
+    for name, (use, action, rule) in _USES.items():
+        for number in range(_EACH):
+            random, trace = chance(f"filters {name}", number), TraceBuilder()
+            subjects = random.choices([_subject(random) for _ in range(8)], k=_MESSAGES)
+            retention = "workqueue" if name == "workqueue" else "limits"
+            trace.create(storage=STORAGES[number % 2], retention=retention, allow_direct=True)
+            for subject in subjects:
+                trace.publish(subject, "x")
+            for seq in random.sample(range(2, _MESSAGES), random.randint(0, 2)):
+                trace.ask("STREAM.MSG.DELETE.%S", {"seq": seq})
+            use(trace, [_filter(random, subjects) for _ in range(random.randint(2, 4))])
+            yield trace.case(f"filters/{name}/{number}", f"{action}, with wildcard filters of mixed depth.", rule)

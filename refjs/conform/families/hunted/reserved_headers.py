@@ -1,0 +1,87 @@
+"""Test cases in which a client publishes headers that normally only a server sets."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from itertools import product
+from typing import Final
+
+from refjs.conform.families.consumers.requests import FAR, create_consumer, pull
+from refjs.conform.traces.builder import Case, TraceBuilder
+
+_HEADERS: Final = {
+    "Nats-Stream": "OTHER",
+    "Nats-Subject": "other",
+    "Nats-Sequence": "99",
+    "Nats-Last-Sequence": "98",
+    "Nats-Time-Stamp": "yesterday",
+    "Nats-Num-Pending": "7",
+    "Nats-UpTo-Sequence": "97",
+    "Nats-Msg-Size": "1000",
+    "Nats-Stream-Source": "OTHER 99 > >",
+    "Nats-Marker-Reason": "MaxAge",
+    "Nats-Last-Consumer": "5",
+    "Nats-Last-Stream": "5",
+    "Nats-Consumer-Stalled": "other",
+    "Nats-Pending-Messages": "3",
+    "Nats-Counter-Sources": "[]",
+    "Nats-Scheduler": "other",
+    "Nats-Schedule-Next": "purge",
+    "Status": "404",
+    "Description": "No Messages",
+}
+
+
+def _stored(trace: TraceBuilder, headers: Mapping[str, str]) -> None:
+    trace.create(allow_direct=True, max_msgs_per_subject=2)
+    for _ in range(3):
+        trace.publish("%.a", "x", headers=headers)
+    trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
+    trace.ask("DIRECT.GET.%S", {"last_by_subj": "%.a"})
+    trace.look()
+
+
+def _delivered(trace: TraceBuilder, headers: Mapping[str, str]) -> None:
+    trace.create()
+    trace.publish("%.a", "x", headers=headers)
+    trace.publish("%.a", "y")
+    for name, headers_only in (("C", False), ("D", True)):
+        create_consumer(trace, {"headers_only": headers_only, "ack_wait": FAR}, name)
+        pull(trace, 3, name, no_wait=True)
+
+
+def _republished(trace: TraceBuilder, headers: Mapping[str, str]) -> None:
+    trace.subscribe("copy%.>")
+    trace.create(republish={"src": "%.>", "dest": "copy%.>"})
+    trace.publish("%.a", "x", headers=headers)
+    trace.publish("%.a", "y")
+
+
+def _copied(field: str) -> Callable[[TraceBuilder, Mapping[str, str]], None]:
+    def use(trace: TraceBuilder, headers: Mapping[str, str]) -> None:
+        trace.create()
+        trace.publish("%.a", "x", headers=headers)
+        trace.publish("%.a", "y")
+        trace.create("%T", subjects=None, **{field: {"name": "%S"} if field == "mirror" else [{"name": "%S"}]})
+        trace.rest("%T")
+        trace.ask("STREAM.MSG.GET.%T", {"seq": 1})
+
+    return use
+
+
+_USES: Final = {
+    "stored and read": (_stored, "STR-PUB-001"),
+    "delivered": (_delivered, "CON-DLV-001"),
+    "republished": (_republished, "STR-RPB-001"),
+    "mirrored": (_copied("mirror"), "STR-MIR-004"),
+    "sourced": (_copied("sources"), "STR-SRC-003"),
+}
+
+
+def cases() -> Iterator[Case]:
+    """Yield a case for each reserved header and each way in which a server passes on a message."""
+    for (name, value), (action, (use, rule)) in product(_HEADERS.items(), _USES.items()):
+        trace = TraceBuilder()
+        use(trace, {name: value})
+        title = f"A message with a header that is reserved for the server is {action}."
+        yield trace.case(f"reserved-headers/{name}/{action}", title, rule)

@@ -1,0 +1,23 @@
+"""Steps that several families share."""
+
+from __future__ import annotations
+
+from random import Random
+from typing import Final
+
+from refjs.conform.traces.builder import TraceBuilder
+
+_QUIET: Final = 240
+"""The time in milliseconds that a test case waits before and after it restarts the server."""
+
+
+def restart(trace: TraceBuilder, *, kill: bool) -> None:
+    """Let the server write its state, and then restart or kill it."""
+    trace.wait(_QUIET)
+    trace.restart(kill=kill)
+    trace.wait(_QUIET)
+
+
+def chance(family: str, number: int) -> Random:
+    """Return the random generator of one case, which produces the same choices in every run."""
+    return Random(f"{family} {number}")  # noqa: S311 (not a secret)

@@ -1,0 +1,96 @@
+"""Test cases in which steady traffic arrives while a timer runs, and which check the state after the timer has fired.
+
+A server that restarts a timer on each message never fires it. No state is read within 150 ms of a deadline.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping
+from itertools import product
+from typing import Final
+
+from refjs.conform.families.consumers.requests import FAR, create_consumer, info, ms, publish, pull
+from refjs.conform.traces.builder import Case, TraceBuilder
+
+_TIMER: Final = 600
+_GAP: Final = 100
+_BEATS: Final = 9
+"""The number of bursts of traffic, which together outlast the timer."""
+
+_TRAFFIC: Final[Mapping[str, Callable[[TraceBuilder], object]]] = {
+    "publishes": lambda trace: trace.publish("%.b", "x"),
+    "publishes with IDs": lambda trace: trace.publish("%.b", "x", headers={"Nats-Msg-Id": trace.lane("id")}),
+    "refused publishes": lambda trace: trace.publish("%.b", "x", headers={"Nats-Expected-Stream": "OTHER"}),
+    "purges of another subject": lambda trace: trace.ask("STREAM.PURGE.%S", {"filter": "%.c"}),
+    "new consumers": lambda trace: create_consumer(trace, {"filter_subject": "%.c"}, trace.lane("D")),
+}
+
+
+def _max_age(trace: TraceBuilder) -> Iterator[None]:
+    trace.create(max_age=ms(_TIMER))
+    publish(trace, "a")
+    yield
+    trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
+    trace.publish("%.a", "x", headers={"Nats-Expected-Last-Subject-Sequence": "0"})
+
+
+def _duplicate_window(trace: TraceBuilder) -> Iterator[None]:
+    trace.create(duplicate_window=ms(_TIMER))
+    trace.publish("%.a", "x", headers={"Nats-Msg-Id": "first"})
+    yield
+    for _ in range(2):
+        trace.publish("%.a", "x", headers={"Nats-Msg-Id": "first"})
+
+
+def _ack_wait(max_deliver: int) -> Callable[[TraceBuilder], Iterator[None]]:
+    def scene(trace: TraceBuilder) -> Iterator[None]:
+        trace.create()
+        publish(trace, "a")
+        create_consumer(trace, {"filter_subject": "%.a", "ack_wait": ms(_TIMER), "max_deliver": max_deliver})
+        pull(trace)
+        yield
+        publish(trace, "a")
+        pull(trace, 2, no_wait=True)
+        info(trace)
+
+    return scene
+
+
+def _pull_expiry(trace: TraceBuilder) -> Iterator[None]:
+    trace.create()
+    create_consumer(trace, {"filter_subject": "%.a", "ack_wait": FAR, "max_waiting": 1})
+    pull(trace, expires=ms(_TIMER))
+    yield
+    publish(trace, "a")
+    pull(trace)
+
+
+def _inactivity(trace: TraceBuilder) -> Iterator[None]:
+    trace.create()
+    create_consumer(trace, {"filter_subject": "%.a", "inactive_threshold": ms(_TIMER // 4)})
+    yield
+    trace.wait(2 * _TIMER)  # nats-server adds up to a second to the threshold.
+    info(trace)
+    create_consumer(trace, {"filter_subject": "%.a"})
+
+
+_TIMERS: Final[Mapping[str, tuple[Callable[[TraceBuilder], Iterator[None]], str]]] = {
+    "A message expires": (_max_age, "STR-LIM-010"),
+    "A message ID is forgotten": (_duplicate_window, "STR-DUP-002"),
+    "A message is redelivered": (_ack_wait(2), "CON-ACK-010"),
+    "A message reaches max_deliver": (_ack_wait(1), "CON-ACK-012"),
+    "A pull request expires": (_pull_expiry, "CON-PUL-003"),
+    "An idle consumer is deleted": (_inactivity, "CON-INA-001"),
+}
+"""Each scenario starts its timer, yields for the traffic, and then checks the result."""
+
+
+def cases() -> Iterator[Case]:
+    """Yield a case for each timer and each kind of traffic."""
+    for (event, (scene, rule)), (kind, send) in product(_TIMERS.items(), _TRAFFIC.items()):
+        trace = TraceBuilder()
+        for _ in scene(trace):
+            for _ in range(_BEATS):
+                trace.wait(_GAP)
+                send(trace)
+        yield trace.case(f"traffic/{event}/{kind}", f"{event} on time during steady {kind}.", rule)

@@ -1,0 +1,63 @@
+"""The families of cases that only hunts play."""
+
+from __future__ import annotations
+
+import os
+from collections import Counter
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from refjs.conform import OwnedServer, catalogue
+from refjs.conform.families import hunted
+from refjs.conform.hunting.check import check
+from refjs.conform.hunting.comparisons import Target, restarter
+from refjs.conform.hunting.scripts import Need, generated, need_of
+from refjs.conform.hunting.trace_command import describe
+from refjs.conform.levels import is_exclusive
+from refjs.conform.traces.compare import body_of
+from refjs.conform.traces.run import play_here
+from refjs.types.profile import DEFAULT
+
+SAMPLE: Final = int(os.environ.get("REFJS_CASES", "41"))
+"""One case in this many is played on nats-server."""
+
+
+def test_cases_are_fixed_and_well_formed() -> None:
+    """The cases are the same each time, have unique names, cite existing rules and can run beside each other."""
+    found, rules = list(hunted.cases()), catalogue.load(catalogue.find(Path(__file__)))
+    assert found == list(hunted.cases())
+    assert [name for name, count in Counter(case.name for case in found).items() if count > 1] == []
+    assert [case.name for case in found if not rules.keys() >= set(case.rules) or is_exclusive(case.trace)] == []
+
+
+@pytest.mark.long
+def test_a_hunt_plays_the_cases() -> None:
+    """A hunt's search with restarts includes the cases with several restarts."""
+    assert "lifetimes/removals/0" in {case.name for case in generated(Need.RESTARTS, DEFAULT, 1)}
+
+
+@pytest.mark.long
+def test_the_invalid_requests_are_refused() -> None:
+    """Each request that is meant to be invalid gets an error, so its case tests what its title says."""
+    chosen = [case for case in hunted.side_effects.cases() if case.name.endswith("/memory/limits")]
+    answers = {case.name.split("/")[1]: play_here(case.trace)["ask7"] for case in chosen}
+    accepted = {name for name, heard in answers.items() if "error" not in body_of(heard[0])}
+    assert accepted == {"a purge of an unused subject", "a purge that keeps everything", "an invalid pull"}
+
+
+@pytest.mark.peer("2.15.4")
+@pytest.mark.parametrize(
+    "need",
+    [pytest.param(need, marks=pytest.mark.long if need is Need.NOTHING else pytest.mark.slow) for need in Need],
+    ids=lambda need: need.name.lower(),
+)
+def test_the_released_server_agrees(need: Need, nats_server_binary: Path) -> None:
+    """No case raises a false alarm on the newest nats-server."""
+    traces = {
+        case.name: case.trace for case in [each for each in hunted.cases() if need_of(each.trace) is need][::SAMPLE]
+    }
+    with OwnedServer(f"{nats_server_binary} -a 127.0.0.1 -js -p {{port}} -sd {{store}}") as server:
+        differences = check(Target(server.url, restart=restarter(server)), traces)
+    assert not differences, "\n".join(f"{name}\n{describe(finding)}" for name, finding in differences.items())
