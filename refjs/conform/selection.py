@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 import msgspec
@@ -16,7 +16,7 @@ from refjs.conform.traces.builder import Case
 from refjs.conform.traces.trace import Request, Step, Subscribe, Trace
 from refjs.conform.vector import Pub, Send, Sub, Vector
 from refjs.conform.vector import Request as VectorRequest
-from refjs.subject.grammar import matches
+from refjs.subject.grammar import has_wildcards, matches
 
 _RAW_OPERATION: Final = re.compile(r"^(sub|h?pub)[ \t]+(\S+)", re.IGNORECASE | re.MULTILINE)
 _NOT_GENERATED: Final = frozenset({Level.CORE, Level.HEADERS, Level.AUTHENTICATION, Level.CLUSTERING})
@@ -30,8 +30,8 @@ class Selection(NamedTuple):
     """The levels that the server lacks, or whose basic operations are broken."""
     wanted: frozenset[Level] = frozenset()
     """The levels that the user asked for, or an empty set for all levels."""
-    echo: bool = True
-    """Whether a connection receives its own messages."""
+    avoided: frozenset[str] = frozenset()
+    """The kinds of subscription that do not work on the server, as keys of ``SUBSCRIPTIONS``."""
 
     @property
     def is_empty(self) -> bool:
@@ -44,7 +44,7 @@ class Selection(NamedTuple):
             return True
         needed = needed_by_trace(trace)
         is_wanted = not self.wanted or highest(needed) in self.wanted
-        return is_wanted and needed.isdisjoint(self.unusable) and (self.echo or not hears_itself(trace))
+        return is_wanted and needed.isdisjoint(self.unusable) and not self._is_avoided(trace)
 
     def of_generated(self, cases: Iterable[Case]) -> Iterator[Case]:
         """Yield the selected cases that can run while other traces use the same server."""
@@ -60,9 +60,12 @@ class Selection(NamedTuple):
         for case in cases:
             steps = [kept for step in case.trace.steps if (kept := _without(step, banned)) is not None]
             trace = Trace(steps=steps, end=case.trace.end)
-            if not self.echo and hears_itself(trace):
+            if self._is_avoided(trace):
                 trace = Trace(steps=[step for step in steps if not isinstance(step, Subscribe)], end=trace.end)
             yield case._replace(trace=trace)
+
+    def _is_avoided(self, trace: Trace) -> bool:
+        return any(SUBSCRIPTIONS[kind](trace) for kind in self.avoided)
 
 
 def _without(step: Step, banned: frozenset[Level]) -> Step | None:
@@ -90,7 +93,7 @@ def _is_allowed(step: Request, banned: frozenset[Level]) -> bool:
     return banned.isdisjoint(needed_by_trace(Trace(steps=[step], end=0)))
 
 
-def hears_itself(test: Vector | Trace) -> bool:
+def _hears_itself(test: Vector | Trace) -> bool:
     """Return whether a connection of a test publishes on a subject to which that connection subscribes."""
     subscribed: defaultdict[str, list[str]] = defaultdict(list)
     for conn, is_subscription, subject in _traffic(test):
@@ -101,11 +104,30 @@ def hears_itself(test: Vector | Trace) -> bool:
     return False
 
 
+def _joins_a_queue(test: Vector | Trace) -> bool:
+    return any(isinstance(step, Sub | Subscribe) and step.queue for step in _steps(test))
+
+
+def _subscribes_to_wildcards(test: Vector | Trace) -> bool:
+    return any(is_subscription and has_wildcards(bytes_of(subject)) for _, is_subscription, subject in _traffic(test))
+
+
+SUBSCRIPTIONS: Final[Mapping[str, Callable[[Vector | Trace], bool]]] = {
+    "echo": _hears_itself,
+    "queue_group": _joins_a_queue,
+    "wildcards": _subscribes_to_wildcards,
+}
+"""For the basic vector of each kind of subscription, a function that returns whether a test uses that kind."""
+
+
+def _steps(test: Vector | Trace) -> Sequence[object]:
+    return test.steps if isinstance(test, Trace) else test.flat_steps
+
+
 def _traffic(test: Vector | Trace) -> Iterator[tuple[str, bool, str]]:
     """Yield each subscription and publish as its connection, whether it is a subscription, and its subject."""
-    steps: Sequence[object] = test.steps if isinstance(test, Trace) else test.flat_steps
     raw: defaultdict[str, str] = defaultdict(str)
-    for step in steps:
+    for step in _steps(test):
         if isinstance(step, Sub | Subscribe | Pub | Request | VectorRequest):
             yield getattr(step, "on", ""), isinstance(step, Sub | Subscribe), step.subject
         elif isinstance(step, Send):

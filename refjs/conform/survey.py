@@ -14,11 +14,12 @@ from typing import Final, NamedTuple, final
 
 from refjs.conform import corpus
 from refjs.conform.corpus import NO_FEATURE, OTHER_RELEASE, Entry, Profile
+from refjs.conform.internal_error import InternalError
 from refjs.conform.interpreter import CLOSED
 from refjs.conform.levels import BASICS, Level, highest, level_of_vector, needed_by_vector
 from refjs.conform.owned.server_pool import NO_SETTING, ServerPool
 from refjs.conform.run import BLOCKED, NO_LEVEL, LinkFactory, Outcome, Report, Verdict, probe, run
-from refjs.conform.selection import Selection, hears_itself
+from refjs.conform.selection import SUBSCRIPTIONS, Selection
 from refjs.conform.vector import Expect, Pub, Recv, Request, Vector
 from refjs.lazy_dataclass import dataclass
 
@@ -48,11 +49,10 @@ class _Basic(NamedTuple):
     """Selects the vectors that rely on this one. By default, these are the vectors that need its level."""
 
 
-_ECHO: Final = "echo"
 _STAGES: Final[tuple[Mapping[str, _Basic], ...]] = (
     {"delivery": _Basic(is_used_by=_uses_delivery)},
     {
-        _ECHO: _Basic(is_used_by=hears_itself),
+        **{name: _Basic(is_used_by=uses) for name, uses in SUBSCRIPTIONS.items()},
         "reply": _Basic(is_used_by=_uses_replies),
         "headers": _Basic(),
         "authentication": _Basic(optional=True),
@@ -80,17 +80,18 @@ class Survey:
     absent: set[Level] = field(default_factory=set)
     broken: list[Entry] = field(default_factory=list)
     leftovers: list[str] = field(default_factory=list)
+    errors: list[InternalError] = field(default_factory=list)
     _outcomes: dict[str, Outcome] = field(default_factory=dict)
 
     @property
     def selection(self) -> Selection:
         """The generated tests that are worth running on this server."""
-        levels = {_blocked_level(entry) for entry in self.broken if entry.name != _ECHO}
+        levels = {_blocked_level(entry) for entry in self.broken if entry.name not in SUBSCRIPTIONS}
         # Generated tests expect the responses of a standalone server.
         if "jetstream" not in self.profile.features or self.profile.clustered:
             levels.add(Level.STREAMS)
-        echo = all(entry.name != _ECHO for entry in self.broken)
-        return Selection(frozenset(self.absent | levels), self.wanted, echo=echo)
+        avoided = frozenset(entry.name for entry in self.broken if entry.name in SUBSCRIPTIONS)
+        return Selection(frozenset(self.absent | levels), self.wanted, avoided)
 
     def split(self, entries: Iterable[Entry]) -> tuple[list[Entry], list[Outcome]]:
         """Return the vectors that still have to run, and the outcomes of the vectors that ran or cannot run.
@@ -144,7 +145,12 @@ class Survey:
 
     def completed(self, report: Report, decided: Iterable[Outcome]) -> Report:
         """Return ``report`` with the outcomes that ``split`` returned."""
-        return replace(report, outcomes=[*decided, *report.outcomes], leftovers=[*self.leftovers, *report.leftovers])
+        return replace(
+            report,
+            outcomes=[*decided, *report.outcomes],
+            leftovers=[*self.leftovers, *report.leftovers],
+            errors=[*self.errors, *report.errors],
+        )
 
 
 def _blocked_level(entry: Entry) -> Level:
@@ -181,6 +187,7 @@ def survey(
         salt, jobs = secrets.token_hex(8), len(entries)
         report = run("", connect, entries, salt=salt, jobs=jobs, baseline=baseline, pool=pool, release=release)
         found.leftovers += report.leftovers
+        found.errors += report.errors
         return report.outcomes
 
     for stage in _STAGES:

@@ -168,11 +168,12 @@ HARMLESS: Final[Mapping[str, Change]] = {
 }
 
 HARMFUL: Final[Mapping[str, Change]] = {
-    "no max_payload": Change(in_info(_without("max_payload")), rule="PRO-INF-001"),
+    "no max_payload": Change(in_info(_without("max_payload")), rule="PRO-INF-002"),
     "no +OK": Change(replacing(rb"\A\+OK\r\n", b""), rule="PRO-OPS-009"),
     "inverted echo": Change(inward=replacing(rb"(?i)(CONNECT )(\{[^\r]*\})(?=\r)", _inverted), rule="PRO-DLV-003"),
     "no reply subjects": Change(in_messages(_without_reply), rule="PRO-OPS-007"),
     "no queue groups": Change(inward=replacing(rb"(?m)^(SUB \S+) \S+ (\S+\r)$", rb"\1 \2"), rule="PRO-DLV-002"),
+    "> matches one token": Change(inward=replacing(rb"(?m)^(SUB \S+\.)> ", rb"\1* "), rule="PRO-SUB-001"),
     "no STREAM.DELETE": Change(inward=without_api("STREAM.DELETE."), rule="STR-DEL-001"),
     "duplicates not flagged": Change(in_responses(_never_duplicate), rule="STR-DUP-001"),
     "wrong code for a wrong stream": Change(_other_error_code(10060, 10059), rule="STR-EXP-001"),

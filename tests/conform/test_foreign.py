@@ -22,7 +22,7 @@ def _run(folder: Path, *words: str) -> tuple[int, dict[str, Any]]:
 
 def _harmful(report: dict[str, Any]) -> list[str]:
     """Return the rule of each finding that fails the run."""
-    return [each["rules"][0]["id"] for each in report["deviations"] if each.get("severity") != "imitation"]
+    return [each["rules"][0]["id"] for each in report["deviations"]]
 
 
 @pytest.mark.parametrize(
@@ -42,13 +42,18 @@ def test_harmless_changes_fail_nothing(changes: list[Change], tmp_path: Path, mo
     assert len(passed) == (2 if NO_JETSTREAM in changes else 9)
 
 
-@pytest.mark.long
+@pytest.mark.parametrize(
+    "every_level", [pytest.param(False, marks=pytest.mark.long), pytest.param(True, marks=pytest.mark.slow)]
+)
 @pytest.mark.parametrize("name", HARMFUL)
-def test_a_harmful_change_gives_one_finding(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_harmful_change_gives_one_finding(
+    name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, *, every_level: bool
+) -> None:
     """The finding cites the violated rule, although the server also looks foreign in every harmless way."""
     change = HARMFUL[name]
     disguise_in_process(monkeypatch, change, *COSMETIC)
-    code, report = _run(tmp_path, "in-process", "--jobs=1")
+    levels = [] if every_level else ["--level=core,headers" if change.rule.startswith("PRO-") else "--level=streams"]
+    code, report = _run(tmp_path, "in-process", "--jobs=1", *levels)
     assert (code, _harmful(report)) == (1, [change.rule])
 
 

@@ -103,7 +103,7 @@ MUTANTS: Final = (
     ),
     Mutant(
         "knows no queue groups",
-        ("CON-PSH-002/2", "PRO-DLV-002/1"),
+        ("CON-PSH-002/2", "PRO-DLV-002/1", "PRO-DLV-002/2"),
         inward=mutants.no_queue_groups,
     ),
     Mutant("echoes always", ("PRO-DLV-003/1",), inward=mutants.always_echo),
@@ -148,6 +148,7 @@ MUTANTS: Final = (
         "lets > stand for one token",
         (
             "PRO-SUB-001/1",
+            "PRO-SUB-001/3",
             "STR-FST-003/1",
             "STR-FST-004/1",
             "STR-FST-006/1",

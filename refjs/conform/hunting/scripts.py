@@ -10,7 +10,7 @@ from operator import itemgetter
 from random import Random
 from typing import Final
 
-from refjs.conform.families import cases
+from refjs.conform.families import cases, hunted
 from refjs.conform.families.needs import applies_to
 from refjs.conform.hunting.symptoms import features
 from refjs.conform.traces.builder import Case, needs_time
@@ -50,7 +50,7 @@ def generated(need: Need, profile: Profile, seed: int) -> Iterator[Case]:
 
     Cases for different rules alternate, so that even a short search covers every rule.
     """
-    chosen = [case for case in cases(profile) if need_of(case.trace) is need]
+    chosen = [case for case in (*cases(profile), *hunted.cases(profile)) if need_of(case.trace) is need]
     Random(seed).shuffle(chosen)  # noqa: S311 - not a secret
     yield from _in_turns(_in_turns(chosen, lambda case: case.title), lambda case: case.rules[0])
 
