@@ -66,8 +66,9 @@ class _Lifetime:
         self._limit = _LIMITS[number // len(_ENDS) % len(_LIMITS)]
         self._lowest = _MOST
         self._consumer: Object = {"ack_wait": FAR}
+        self._kills = _ENDS[number % len(_ENDS)]
         self._create()
-        for kill in _ENDS[number % len(_ENDS)]:
+        for kill in self._kills:
             self._publish()
             for _ in range(self._chance.randint(1, 3)):
                 self._change()
@@ -95,7 +96,8 @@ class _Lifetime:
             self.trace.publish(self._chance.choice(_SUBJECTS), _LARGE if self._is_large else str(self._published))
 
     def _change(self) -> None:
-        if not self._chance.randrange(4):
+        # After a kill, nats-server copies a source's last message again if its copy was removed (docs/divergences.md).
+        if not self._chance.randrange(4) or (self._theme == "source" and any(self._kills)):
             self._update(self._chance.choice(_HARMLESS_UPDATES))
         elif self._theme == "removals":
             self._remove("%S")
