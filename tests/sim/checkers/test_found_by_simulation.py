@@ -304,7 +304,7 @@ def test_a_deletion_that_two_leaders_get_may_be_told_that_nothing_is_there() -> 
     )
     faults = (
         Partition(3_301, 1_625),
-        StepDown(4_927, 150, 100),
+        StepDown(3_927, 150, 100),
         Kill(1_738, 381, "n1"),
         Partition(2_145, 1_684, ("n3",)),
     )
