@@ -280,6 +280,7 @@ class Member:
     def start(self, core: Broker | Node, lag: Nanos = 0) -> None:
         """Begin to serve clients with a core from ``new_core``."""
         self.node, self.broker = (core, core.broker) if isinstance(core, Node) else (None, core)
+        self.server.broker = self.broker  # A reload changes the core's options through the server.
         self.is_up, self.lag = True, lag
         self.sandbox.started(self)
 

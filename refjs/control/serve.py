@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 import re
 import sys
@@ -20,6 +21,8 @@ from refjs.server.ports import ANY_HOST, RANDOM_PORT
 from refjs.types.log_line import Level
 
 _LOOPBACK: Final = "127.0.0.1"
+_COLLECTIONS: Final = (2_000, 5, 5)
+"""The garbage collector's thresholds. Unlike a message, a discarded core leaves reference cycles with all its data."""
 
 
 def serve(options: ServerOptions, flags: Values) -> int:
@@ -38,6 +41,7 @@ def serve(options: ServerOptions, flags: Values) -> int:
         return running.CANNOT_START
 
     async def main(log: Log) -> int:
+        gc.set_threshold(*_COLLECTIONS)
         hub = Hub(options, log, token, Sockets(options.addresses()))
         try:
             return await running.run_server(hub.server, flags, lambda: _announce(hub))

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import gc
 import socket
+import time
 from pathlib import Path
 from urllib.parse import urlsplit
 from urllib.request import urlopen
@@ -11,7 +13,8 @@ import pytest
 
 from refjs.control import AsyncControl, Control, ControlError, hub
 from refjs.control.disk import VolatileDisk
-from tests.unit.testing.control.helpers import Shop, coroutine, until
+from refjs.control.sandbox import Sandbox
+from tests.unit.testing.control.helpers import PATIENCE, Shop, coroutine, until
 
 pytestmark = pytest.mark.refjs(frozen=True)
 
@@ -121,6 +124,17 @@ def test_a_bad_request_changes_nothing(
     with pytest.raises(ControlError, match=sentence):
         refjs_sync.call(operation, **fields)
     assert refjs_sync.servers() == before
+
+
+def test_a_deleted_server_is_freed(refjs_hub: Control) -> None:
+    """Nothing keeps the data of a deleted test server in memory."""
+    with refjs_hub.create(size=3) as server:
+        server.advance("1h")
+    deadline = time.monotonic() + PATIENCE
+    while any(isinstance(each, Sandbox) and each.id == server.id and each.is_closed for each in gc.get_objects()):
+        assert time.monotonic() < deadline
+        refjs_hub.status()
+        gc.collect()
 
 
 def test_the_number_of_servers_is_limited(refjs_sync: Control, monkeypatch: pytest.MonkeyPatch) -> None:
