@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import json
 import socket
 
@@ -29,13 +28,12 @@ def test_the_layout_works(servers: Servers) -> None:
             assert ("refjs" not in server.log.partition("Name:")[0]) is is_real
         for deployment in pair:
             assert sorted(_next_server(deployment) for _ in deployment.servers) == sorted(deployment.servers)
-            with contextlib.ExitStack() as stack:
-                address = (deployment.host, deployment.port)
-                clients = [stack.enter_context(Requester(address)) for _ in deployment.servers]
-                config = clients[0].ask("STREAM.CREATE.S", {"name": "S", "subjects": ["s"]})["config"]
-                assert isinstance(config, dict)
-                assert config["num_replicas"] == (3 if layout.replicated else 1)
-                for seq, client in enumerate(clients, 1):
+            with Requester((deployment.host, deployment.port)) as client:
+                config = client.ask("STREAM.CREATE.S", {"name": "S", "subjects": ["s"]})["config"]
+            assert isinstance(config, dict)
+            assert config["num_replicas"] == (3 if layout.replicated else 1)
+            for seq in range(1, len(deployment.servers) + 1):
+                with Requester((deployment.host, deployment.port)) as client:
                     assert json.loads(client.request("s", b"x"))["seq"] == seq
                     assert "message" in client.ask("STREAM.MSG.GET.S", {"seq": seq})
 
