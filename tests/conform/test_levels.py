@@ -19,7 +19,7 @@ from refjs.conform.deviation import Deviation
 from refjs.conform.hunting.hunt import Hunt
 from refjs.conform.hunting.scripts import Need, at_random
 from refjs.conform.inprocess import in_process
-from refjs.conform.levels import BASICS, Level, is_exclusive, level_of_vector, needed_by_trace, rank
+from refjs.conform.levels import BASICS, Level, is_exclusive, level_of, level_of_vector, needed_by_trace, rank
 from refjs.conform.reports import generated
 from refjs.conform.run import BLOCKED, NO_LEVEL, Outcome, Report, Verdict
 from refjs.conform.scorecard import Result, scorecard_of
@@ -219,6 +219,11 @@ def test_a_finding_of_a_trace_fails_its_level() -> None:
     builder.create(mirror={"name": "O"})
     card = scorecard_of(_card_of((Verdict.PASSED, "")), [Deviation(rules=[], title="", trace=builder.trace())])
     assert [(row.level, row.result) for row in card.rows] == [(Level.CORE, Result.PASS), (Level.MIRRORS, Result.FAIL)]
+
+
+def test_a_crash_during_unknown_traces_does_not_fail_the_core_level() -> None:
+    """Every trace uses streams, so such a crash belongs to that level."""
+    assert level_of(Deviation(rules=[], title="", fatal=True)) is Level.STREAMS
 
 
 def test_the_name_of_a_server_stays_text_in_markdown() -> None:
