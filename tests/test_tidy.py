@@ -76,7 +76,8 @@ def test_configuration_lists_the_rooms_of_the_core() -> None:
     contracts = {contract["id"]: contract for contract in config["importlinter"]["contracts"]}
     packages = [f"refjs.{package}" for package in CORE_PACKAGES]
     assert contracts["sans-io"]["source_modules"] == packages
-    assert contracts["upstairs"]["source_modules"] == [*packages, "refjs.server", "refjs.conform", "refjs.testing"]
+    drivers = ["refjs.server", "refjs.conform", "refjs.control", "refjs.testing"]
+    assert contracts["upstairs"]["source_modules"] == [*packages, *drivers]
     assert config["mypy"]["overrides"][0]["module"] == [*(f"{package}.*" for package in packages), "refjs.models.*"]
     banned = config["ruff"]["lint"]["flake8-tidy-imports"]["banned-api"]
     assert sorted(banned) == sorted(set(contracts["sans-io"]["forbidden_modules"]) - {"simpy"})
