@@ -39,6 +39,7 @@ from sim.plans.actions import (
     Contend,
     Converse,
     Crash,
+    CrashService,
     Delete,
     DeleteMessages,
     Examination,
@@ -147,6 +148,8 @@ class Workload:
                 self._examine(action)
             case Backup():
                 self._when_there(action.stream, partial(self._examine, action))
+            case CrashService():
+                raise BadPlanError(f"the crash_service at {action.at_ms} ms is valid only for an application")
             case Step():
                 raise BadPlanError(f"the step at {action.at_ms} ms is valid only in the raft_steps scenario")
             case _:

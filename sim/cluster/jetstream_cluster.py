@@ -514,6 +514,10 @@ class JetStreamCluster(Served):
         ]
         return max(leading)[1] if leading else None
 
+    def target_stream(self, stream: str) -> None:
+        """Make "the leader" in later faults refer to the leader of ``stream``."""
+        self._workload.stream = stream
+
     def step_down(self) -> None:
         """Send an API request that asks the stream's leader to step down."""
         self._workload.ask_for_another_leader()

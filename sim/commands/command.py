@@ -65,6 +65,7 @@ def add_parser(subparsers: SubParsers) -> None:
     one.add_argument("--save-plan", type=Path, metavar="FILE", help="save the plan as YAML, to edit or replay it")
     _output(one)
     one.set_defaults(sim_run=_later("run_command", "run_one"))
+    _add_application(commands)
     _add_plan_commands(commands)
     again = _command(commands, "check", "check a saved history", "check run.jsonl --json", "judge")
     again.add_argument("history_file", type=Path, metavar="FILE", help="a history, as JSON lines")
@@ -99,6 +100,18 @@ def _command(commands: SubParsers, name: str, does: str, example: str, *aliases:
     return commands.add_parser(
         name, aliases=aliases, help=does, description=about, epilog=f"example: refjs sim {example}"
     )
+
+
+def _add_application(commands: SubParsers) -> None:
+    app = _command(commands, "app", "run your own asyncio application under faults", "app shop.py:main --seeds 200")
+    app.add_argument("application", metavar="FILE.py:FUNCTION", help="an async function that takes the server URLs")
+    app.add_argument("--seeds", type=_up_to(SEEDS_MAX), default=100, metavar="N", help="number of seeds (default: 100)")
+    app.add_argument("--first", type=int, default=0, metavar="SEED", help="the first seed (default: 0)")
+    _profile(app)
+    app.add_argument("--out", type=Path, metavar="FILE", help="save the shrunk plan of a failure")
+    app.add_argument("--json", action="store_true", help="print the result as one JSON object")
+    app.add_argument("-v", "--verbose", action="store_true", help="print every event of the failing run")
+    app.set_defaults(sim_run=_later("app_command", "run_app"))
 
 
 def _add_plan_commands(commands: SubParsers) -> None:

@@ -695,6 +695,32 @@ class CrossingsChecked(msgspec.Struct, frozen=True, tag="crossings", omit_defaul
 
 
 @final
+class AppEvent(msgspec.Struct, frozen=True, array_like=True):
+    """Something that a user's application sent, received or logged. ``who`` is ``app`` or the name of a service."""
+
+    at: Nanos
+    who: str
+    text: str
+    is_unusual: bool
+
+
+@final
+class AppRan(msgspec.Struct, frozen=True, tag="application", omit_defaults=True):
+    """A user's application has ended. ``digest`` covers every byte that it sent and received, and the times.
+
+    ``outcome`` is ``returned``, ``assertion``, ``exception`` or ``stalled``, and ``detail`` describes a failure.
+    """
+
+    at: Nanos
+    outcome: str
+    detail: str
+    ended_at: Nanos
+    digest: str
+    services: tuple[str, ...] = ()
+    events: tuple[AppEvent, ...] = ()
+
+
+@final
 class Failed(msgspec.Struct, frozen=True, tag="failed", omit_defaults=True):
     """A simulated run could not complete its work.
 
@@ -746,6 +772,7 @@ Record: TypeAlias = (
     | Listed
     | Position
     | CrossingsChecked
+    | AppRan
     | Failed
     | Ended
 )

@@ -392,6 +392,14 @@ class Step(_Action, tag="step", frozen=True):
     event: str
 
 
+@final
+class CrashService(_Action, tag="crash_service", frozen=True):
+    """A service of a user's application crashes, and restarts after ``lasting_ms``. See ``refjs sim app``."""
+
+    service: str
+    lasting_ms: Millis
+
+
 Administration: TypeAlias = Purge | Update | UpdateConsumer | PauseConsumer | Delete | DeleteMessages | RemovePeer
 """The administrator actions that are sent only once, and are not retried after an error response."""
 
@@ -422,6 +430,7 @@ Action: TypeAlias = (
     | Meddle
     | Crash
     | Step
+    | CrashService
 )
 
 Serving: TypeAlias = Publish | Contend | KeyValue | Burst | Send | Pull | Work | Follow | Inspect
@@ -476,6 +485,8 @@ def describe_action(action: Action) -> str:
             return f"{action.client} {_describe_examination(action)}"
         case Crash():
             return f"{action.client} crashes and restarts {action.lasting_ms / 1000:g} s later"
+        case CrashService():
+            return f"{action.service} crashes, and restarts after {action.lasting_ms / 1000:g} s"
         case Step():
             return action.event
         case Purge() | Update() | UpdateConsumer() | PauseConsumer() | Delete() | DeleteMessages() | RemovePeer():

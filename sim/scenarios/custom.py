@@ -6,6 +6,7 @@ replay a run, shrink a plan or start a campaign worker.
 
 from __future__ import annotations
 
+import inspect
 import re
 import sys
 from collections.abc import Callable, Iterable
@@ -56,12 +57,31 @@ def load_scenario(name: str) -> Scenario:
         checkers = tuple(_guarded(_eager(checker), path, _is_verdict_like, _FINDINGS) for checker in scenario.checkers)
         plan = _guarded(scenario.plan, path, lambda generated: isinstance(generated, Plan), "a sim.Plan")
         return replace(scenario, name=name, plan=plan, checkers=checkers)
+    if inspect.iscoroutinefunction(scenario):
+        return _application(name, path, found["name"], scenario)
     there = [f"{path}:{key}" for key, value in vars(module).items() if isinstance(value, Scenario)]
+    there += [f"{path}:{key}" for key, value in vars(module).items() if _is_application(value, module)]
     if not there:
         raise BadScenarioError(f"{path} defines no scenario; assign a sim.Scenario to a top-level name")
     if not found["name"]:
         raise BadScenarioError(f"specify a scenario in {path}; it defines {listed(there)}")
     raise BadScenarioError(f"{path} has no scenario {found['name']!r}; it defines {listed(there)}")
+
+
+def _is_application(value: object, module: ModuleType) -> bool:
+    return inspect.iscoroutinefunction(value) and value.__module__ == module.__name__
+
+
+def _application(name: str, path: Path, function: str, main: Callable[..., object]) -> Scenario:
+    """Return the scenario for an async function. Each run executes the file again, to reset its global variables."""
+    from sim.scenarios.application import application  # noqa: PLC0415 - other scenarios do not need asyncio
+
+    try:
+        inspect.signature(main).bind([])
+    except TypeError:
+        raise BadScenarioError(f"{name} must take one argument, the list of server URLs") from None
+    file, source = path.resolve(), path.read_bytes()
+    return application(name, lambda: vars(_load.__wrapped__(file, source))[function], str(file))
 
 
 @cache

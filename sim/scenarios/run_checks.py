@@ -14,7 +14,7 @@ from sim.clients.administrator import FLOOR_EVERY_NS
 from sim.clients.puller import LATE_NS
 from sim.faults import MisdirectedWrites
 from sim.histories.history import History
-from sim.histories.records import Began, Ended, Failed
+from sim.histories.records import AppRan, Began, Ended, Failed
 from sim.plans.plan import Plan, plan_of
 from sim.scenarios.survivable_faults import survivable
 from sim.world.setup import Setup
@@ -41,6 +41,12 @@ _RUNS: Final = {
     "clients": ("the clients' setup requests succeed", Kind.STUCK),
 }
 """The ways in which a simulation run itself can fail, keyed by the names that ``Failed`` records use."""
+_APPLICATION: Final = {
+    "assertion": ("the application's assertions hold", Kind.SAFETY),
+    "exception": ("the application raises no other exception", Kind.SAFETY),
+    "stalled": ("the application returns", Kind.LIVENESS),
+}
+"""The ways in which a user's application can fail, keyed by the outcomes of an ``AppRan`` record."""
 
 
 CustomChecker: TypeAlias = Callable[[Evidence], Verdict | Iterable[str]]
@@ -58,6 +64,11 @@ def check_run(
     if failed and next(history.of(Ended), None) is None:
         return CheckResult(failed)
     own = [_check_custom(history, checker) for checker in checkers]
+    own += [
+        conclude(outcome, title, [ran.detail] if ran.outcome == outcome else [], examined=1, kind=kind)
+        for ran in history.of(AppRan)
+        for outcome, (title, kind) in _APPLICATION.items()
+    ]
     return CheckResult((*_check_with_plan(history, properties).verdicts, *own, *failed))
 
 

@@ -66,6 +66,7 @@ class Cluster(Deployment, Protocol):
 
 
 Deploy: TypeAlias = Callable[[World, Network, History, Setup, tuple[Action, ...]], Cluster]
+Guest: TypeAlias = Callable[[World, History, Cluster, Plan], AbstractContextManager[None]]
 Planner: TypeAlias = Callable[[Rng, tuple[str, ...]], Plan]
 
 
@@ -88,6 +89,8 @@ class Scenario:
     """The properties that are not checked if the plan has only one server."""
     within: Callable[[], AbstractContextManager[None]] = nullcontext
     """A context manager that applies process-wide settings for the duration of a run."""
+    guest: Guest | None = None
+    """Returns a context manager that runs a user's application while the plan is played."""
 
 
 @final
@@ -234,9 +237,10 @@ def _play(scenario: Scenario, world: World, history: History, plan: Plan) -> Non
     Nemesis(world, network, history, cluster).follow(plan)
     cluster.start()
     end = plan.end_ms * MILLISECOND
-    world.run_until(max(end - DRAIN_NS, plan.heal_ms * MILLISECOND + 1))
-    cluster.finish()
-    world.run_until(end)
+    with nullcontext() if scenario.guest is None else scenario.guest(world, history, cluster, plan):
+        world.run_until(max(end - DRAIN_NS, plan.heal_ms * MILLISECOND + 1))
+        cluster.finish()
+        world.run_until(end)
     cluster.observe()
     undone = cluster.undone()
     if undone:

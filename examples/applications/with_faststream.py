@@ -1,0 +1,26 @@
+"""A FastStream application in the simulator. It needs `pip install "faststream[nats]"`."""
+
+import asyncio
+
+from common import ORDERS, connect, place_orders
+from faststream.nats import JStream, NatsBroker, PullSub
+
+
+async def main(servers: list[str]) -> None:
+    """Check that a FastStream subscriber sees every order."""
+    await place_orders(await connect(servers), ack_wait=10)
+    broker, seen = NatsBroker(servers, max_reconnect_attempts=-1), set()
+
+    @broker.subscriber("orders", stream=JStream("ORDERS", declare=False), durable="worker", pull_sub=PullSub())
+    async def handle(order: str) -> None:
+        await asyncio.sleep(0.05)
+        seen.add(order)
+
+    await broker.start()
+    for _ in range(120):
+        await asyncio.sleep(1)
+        if len(seen) == len(ORDERS):
+            break
+    await broker.stop()
+    for order in ORDERS:
+        assert order in seen, f"{order} was not handled within two minutes"

@@ -1,0 +1,113 @@
+"""The asyncio transport that connects a client library to a simulated server."""
+
+from __future__ import annotations
+
+import asyncio
+from contextvars import copy_context
+from functools import partial
+from typing import Any, final
+
+from sim.app.loop import VirtualLoop
+from sim.app.services import PROCESS
+from sim.app.traffic import Traffic
+from sim.world.scheduler import Line
+from sim.world.tcp import TcpConnection
+from sim.world.world import World
+
+PORT = 4222
+
+
+@final
+class SimulatedTransport(asyncio.Transport):
+    """One TCP connection of the application. It implements the client's callbacks of ``sim.world.tcp``."""
+
+    def __init__(self, world: World, loop: VirtualLoop, protocol: asyncio.Protocol, traffic: Traffic) -> None:
+        super().__init__({"peername": (traffic.server, PORT), "sockname": ("app", 0)})
+        self.name = traffic.who
+        self.process = PROCESS.get()
+        self.opened: asyncio.Future[None] = loop.create_future()
+        self.line: TcpConnection
+        self._world = world
+        self._protocol = protocol
+        self._traffic = traffic
+        self._loop = loop
+        self._soon = partial(loop.call_soon, context=copy_context())
+        self._is_closing = False
+        self._is_connected = False
+        self._held: list[bytes] | None = None
+        """The data that has arrived while reading is paused."""
+
+    def _guarded(self, method: str, *arguments: object) -> None:
+        self._soon(lambda: getattr(self._protocol, method)(*arguments))
+
+    # -- from the network ---------------------------------------------------------------------------------------
+
+    def connected(self, _connection: Line) -> None:
+        """Complete the connection attempt."""
+        self._is_connected = True
+        self._guarded("connection_made", self)
+        if not self.opened.done():
+            self.opened.set_result(None)
+
+    def received(self, _connection: Line, data: bytes) -> None:
+        """Pass data from the server to the client library."""
+        self._traffic.received(data)
+        if self._held is None:
+            self._guarded("data_received", data)
+        else:
+            self._held.append(data)
+
+    def disconnected(self, _connection: Line) -> None:
+        """Report a refused or closed connection."""
+        if self._is_connected:
+            self._traffic.lost()
+            self.resume_reading()
+            self.close()
+        elif not self.opened.done():
+            self.opened.set_exception(ConnectionRefusedError(111, f"Connection refused by {self._traffic.server}"))
+
+    # -- from the client library --------------------------------------------------------------------------------
+
+    def write(self, data: bytes | bytearray | memoryview[Any]) -> None:
+        if not self._is_closing and data:
+            self._traffic.sent(bytes(data))
+            self._world.at(self._loop.now, partial(self.line.send, bytes(data)))
+
+    def close(self) -> None:
+        if not self._is_closing:
+            self._is_closing = True
+            self._world.at(self._loop.now, self.line.hang_up)
+            if self._is_connected:
+                self._guarded("connection_lost", None)
+
+    abort = close
+
+    def is_closing(self) -> bool:
+        return self._is_closing
+
+    def is_reading(self) -> bool:
+        return self._held is None and not self._is_closing
+
+    def pause_reading(self) -> None:
+        self._held = self._held or []
+
+    def resume_reading(self) -> None:
+        held, self._held = self._held, None
+        if held:
+            self._guarded("data_received", b"".join(held))
+
+    def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
+        assert isinstance(protocol, asyncio.Protocol)
+        self._protocol = protocol
+
+    def get_protocol(self) -> asyncio.BaseProtocol:
+        return self._protocol
+
+    def can_write_eof(self) -> bool:
+        return False
+
+    def get_write_buffer_size(self) -> int:
+        return 0
+
+    def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
+        """Do nothing, because the simulated network accepts any amount of data."""

@@ -1,0 +1,57 @@
+"""Selects the few events of a failed run that explain the failure."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from typing import Final
+
+from refjs.types.units import MILLISECOND, SECOND
+from sim.faults import describe
+from sim.histories.history import History
+from sim.histories.records import AppEvent, AppRan
+from sim.plans.actions import describe_action
+from sim.plans.plan import Plan
+
+LINES_MAX: Final = 10
+_WORD: Final = re.compile(r"\w+(?:[-./]\w+)*")
+_PLACE: Final = re.compile(r" \([^()]*:\d+\)$")
+_RARE_MAX: Final = 24
+"""A word of the failure message identifies a message only if it occurs in at most this many events."""
+
+
+def timeline(plan: Plan, history: History, *, is_whole: bool = False) -> list[str]:
+    """Return at most ``LINES_MAX`` lines with the faults, the most relevant events and the failure, or else all."""
+    ran = next(history.of(AppRan), None)
+    if ran is None:
+        return []
+    steps = [(each.at_ms, describe(each).partition(": ")[2], each.lasting_ms) for each in plan.faults]
+    lines = [(at * MILLISECOND, f"FAULT {what} ({lasting / 1000:g} s)") for at, what, lasting in steps]
+    lines += [(each.at_ms * MILLISECOND, f"FAULT {describe_action(each)}") for each in plan.clients or ()]
+    lines = [each for each in lines if each[0] <= ran.ended_at]
+    lines = lines if is_whole else lines[: LINES_MAX // 2]
+    events = list(ran.events) if is_whole else _relevant(ran, LINES_MAX - 1 - len(lines))
+    lines += [(each.at, f"{each.who} {each.text}") for each in events]
+    lines.sort(key=lambda each: each[0])
+    lines.append((ran.ended_at, "main returns" if ran.outcome == "returned" else f"FAILED {ran.detail}"))
+    return [f"{at / SECOND:8.3f} s  {what}" for at, what in lines]
+
+
+def _relevant(ran: AppRan, count: int) -> list[AppEvent]:
+    """Return the events that mention what the failure mentions, or else the unusual events and their neighbours."""
+    words = [set(_WORD.findall(each.text)) for each in ran.events]
+    frequency = Counter(word for each in words for word in each)
+    named = _WORD.findall(_PLACE.sub("", ran.detail))
+    keys = [word for word in named if 0 < frequency[word] <= _RARE_MAX and not word.isdigit() and not word.isalpha()]
+    chosen = [index for index, each in enumerate(words) if keys and keys[0] in each]
+    unusual = [index for index, each in enumerate(ran.events) if each.is_unusual]
+    if chosen:
+        # Repeated attempts look alike, so keep the first and the last event with each text.
+        texts = {ran.events[index].text: index for index in chosen}.values()
+        firsts = {ran.events[index].text: index for index in reversed(chosen)}.values()
+        ranked = [*sorted(firsts)[: count // 2], *sorted({*firsts}, reverse=True), *texts]
+    else:
+        after = [index + step for index in unusual[:1] for step in (-2, -1, 0, 1, 2)]
+        ranked = [*after, *reversed(unusual), *reversed(range(len(ran.events)))]
+    distinct = [index for index in dict.fromkeys(ranked) if 0 <= index < len(ran.events)]
+    return [ran.events[index] for index in sorted(distinct[:count])]

@@ -1,0 +1,148 @@
+"""Describes an application's NATS traffic in plain words, for the timeline of a run."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from dataclasses import dataclass
+from hashlib import blake2b
+from typing import Final, final
+
+from refjs.explain.ack_mistakes import parse
+from refjs.explain.phrases import text
+from refjs.types.message import Message
+from refjs.types.units import Nanos
+from refjs.wire import headers
+from refjs.wire.client import ClientParser, MsgReceived
+from refjs.wire.parser import Parser
+
+EVENTS_MAX: Final = 200_000
+"""The number of events that a run keeps. Later traffic still changes the run's fingerprint."""
+_PAYLOAD_MAX: Final = 60
+_ACKS: Final = {
+    b"+ACK": "acknowledges",
+    b"": "acknowledges",
+    b"-NAK": "naks",
+    b"+TER": "terminates",
+    b"+WPI": "extends",
+}
+
+
+@final
+@dataclass(slots=True)
+class Event:
+    """Something that the application did or saw. A request's event is completed when its response arrives."""
+
+    at: Nanos
+    who: str
+    text: str
+    is_unusual: bool = False
+
+
+@final
+class Journal:
+    """The events of one run, and a digest of every byte that the application sent and received."""
+
+    def __init__(self, clock: Callable[[], Nanos], on_stream: Callable[[str], None]) -> None:
+        self.events: list[Event] = []
+        self.digest = blake2b(digest_size=8)
+        self.on_stream = on_stream
+        """Receives the name of each stream that acknowledges a publish or delivers a message."""
+        self.delivered: dict[tuple[str, int], str] = {}
+        """The payload of each delivered message, by stream and sequence."""
+        self.clock = clock
+
+    def add(self, who: str, what: str, *, is_unusual: bool = False) -> Event:
+        """Append an event at the current time, and return it."""
+        event = Event(self.clock(), who, what, is_unusual)
+        if len(self.events) < EVENTS_MAX:
+            self.events.append(event)
+        return event
+
+
+@final
+class Traffic:
+    """Reads both directions of one connection."""
+
+    def __init__(self, journal: Journal, who: str, server: str) -> None:
+        self.server = server
+        self._journal = journal
+        self.who = who
+        self._up = Parser()
+        self._down = ClientParser()
+        self._requests: dict[bytes, tuple[Event, str]] = {}
+
+    def _count(self, data: bytes) -> None:
+        self._journal.digest.update(b"%d %b" % (self._journal.clock(), data))
+
+    def lost(self) -> None:
+        """Record that the server's side of the connection has closed."""
+        self._journal.add(self.who, f"loses its connection to {self.server}", is_unusual=True)
+
+    def sent(self, data: bytes) -> None:
+        """Record the publishes, requests and acks in ``data``. CONNECT is left out, because it can hold secrets."""
+        self._count(data)
+        for message in self._up.feed(data):
+            if isinstance(message, Message) and not message.subject.startswith(b"$JS.API.CONSUMER.MSG.NEXT."):
+                what = self._describe(message)
+                event = self._journal.add(self.who, what)
+                if message.reply:
+                    event.text, event.is_unusual = f"{what}: no response", True
+                    self._requests[message.reply] = event, what
+
+    def _describe(self, message: Message) -> str:
+        subject, payload = message.subject, message.payload()
+        if subject.startswith(b"$JS.ACK.") and (ack := parse(subject)) is not None:
+            shown = self._journal.delivered.get((ack.stream, ack.seq), "")
+            return f"{_ACKS.get(payload[:4], 'answers')} message {ack.seq}{shown}"
+        if subject.startswith(b"$JS.API."):
+            return f"requests {text(subject.removeprefix(b'$JS.API.'))}"
+        msg_id = headers.get(message.headers(), b"Nats-Msg-Id")
+        return f"publishes{_shown(payload)} on {text(subject)}" + (f" with the ID {text(msg_id)}" if msg_id else "")
+
+    def received(self, data: bytes) -> None:
+        """Record the deliveries and responses in ``data``."""
+        self._count(data)
+        for message in self._down.feed(data):
+            if not isinstance(message, MsgReceived):
+                continue
+            payload = message.body[message.header_size :]
+            ack = parse(message.reply) if message.reply.startswith(b"$JS.ACK.") else None
+            if ack is not None:
+                self._journal.on_stream(ack.stream)
+                shown = self._journal.delivered[ack.stream, ack.seq] = _shown(payload)
+                again = f" again (delivery {ack.delivery})" if ack.delivery > 1 else ""
+                self._journal.add(self.who, f"receives message {ack.seq}{shown}{again}", is_unusual=bool(again))
+            elif (request := self._requests.pop(message.subject, None)) is not None:
+                event, what = request
+                outcome, event.is_unusual = self._outcome(message.body[: message.header_size], payload)
+                event.text = f"{what}: {outcome}"
+            elif payload:
+                self._journal.add(self.who, f"receives{_shown(payload)} on {text(message.subject)}")
+
+    def _outcome(self, block: bytes, payload: bytes) -> tuple[str, bool]:
+        """Describe a response, and say whether it is unusual."""
+        if status := headers.status_line(block).removeprefix(b"NATS/1.0").strip():
+            return "no responders" if status == b"503" else text(status), True
+        try:
+            response = json.loads(payload)
+        except (ValueError, RecursionError):
+            response = None
+        if not isinstance(response, dict):
+            return f"the response is{_shown(payload)}" if payload else "confirmed", False
+        if isinstance(error := response.get("error"), dict):
+            return f"failed, {text(str(error.get('description')))}", True
+        if isinstance(response.get("stream"), str) and "seq" in response:
+            self._journal.on_stream(response["stream"])
+            is_duplicate = response.get("duplicate") is True
+            return (
+                f"{'a duplicate of' if is_duplicate else 'stored as'} message {text(str(response['seq']))}",
+                is_duplicate,
+            )
+        message = response.get("message")
+        return f"it is message {text(str(message.get('seq')))}" if isinstance(message, dict) else "ok", False
+
+
+def _shown(payload: bytes) -> str:
+    """Return a space and the beginning of a payload in quotes, or an empty string for an empty payload."""
+    return f' "{text(payload[:_PAYLOAD_MAX])}{"…" if len(payload) > _PAYLOAD_MAX else ""}"' if payload else ""

@@ -1,0 +1,72 @@
+"""The pytest marker ``refjs_sim``, which runs an async test in the simulator with many seeds.
+
+pytest loads this plugin in every project, so the simulator is imported only when a marked test runs.
+"""
+
+from __future__ import annotations
+
+import inspect
+from typing import Any
+
+import pytest
+
+_FIXTURE = "sim_servers"
+
+
+def pytest_configure(config: pytest.Config) -> None:
+    """Register the marker."""
+    config.addinivalue_line("markers", "refjs_sim(seeds, first): run an async test against a simulated cluster")
+
+
+@pytest.fixture
+def sim_servers() -> list[str]:
+    """Provide the URLs of the simulated servers to a test that is marked ``refjs_sim``."""
+    return []  # Each run replaces this value.
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> bool | None:
+    """Run a marked test once for each seed, and fail it with the timeline of the first failure."""
+    marker = pyfuncitem.get_closest_marker("refjs_sim")
+    if marker is None:
+        return None
+    function, options = pyfuncitem.obj, {"seeds": 20, "first": 0, **marker.kwargs}
+    if not inspect.iscoroutinefunction(function):
+        pytest.fail("a test that is marked refjs_sim must be an async function", pytrace=False)
+    seeds, first, *unknown = options.values()
+    if marker.args or unknown or not isinstance(seeds, int) or not isinstance(first, int) or seeds < 1:
+        pytest.fail("write the marker as refjs_sim(seeds=20, first=0), with at least one seed", pytrace=False)
+    names = inspect.signature(function).parameters
+    arguments = {name: value for name, value in pyfuncitem.funcargs.items() if name in names}
+
+    async def main(servers: list[str]) -> None:
+        try:
+            await function(**arguments | ({_FIXTURE: servers} if _FIXTURE in names else {}))
+        except pytest.fail.Exception as failure:
+            raise AssertionError(failure.msg).with_traceback(failure.__traceback__) from None
+
+    if problem := _search(pyfuncitem, main, range(first, first + seeds)):
+        pytest.fail(problem, pytrace=False)
+    return True
+
+
+def _search(item: pytest.Function, main: Any, seeds: range) -> str:  # noqa: ANN401 - its type needs the simulator
+    """Return the description of the first failure, or an empty string."""
+    try:
+        from sim.app.timeline import timeline  # noqa: PLC0415 - imported on first use
+        from sim.app_search import first_failure  # noqa: PLC0415
+        from sim.bad_input import BadInputError  # noqa: PLC0415
+        from sim.scenarios.application import application  # noqa: PLC0415
+    except ModuleNotFoundError as error:
+        from refjs.lazy_names import missing_extra  # noqa: PLC0415
+
+        return missing_extra("the marker refjs_sim", "sim", error.name or "")
+    try:
+        found = first_failure(application(item.name, lambda: main, str(item.path)), seeds)
+    except BadInputError as error:
+        return str(error)
+    if found is None:
+        return ""
+    seed, failing = found
+    findings = [finding for verdict in failing.result.verdicts for finding in verdict.findings]
+    return "\n".join([f"The test fails with seed {seed}:", *(timeline(failing.plan, failing.history) or findings)])

@@ -1,0 +1,191 @@
+"""Users' applications in the simulator: the examples, the virtual surroundings, bad input and the pytest marker."""
+
+from __future__ import annotations
+
+import json
+import os
+import socket
+import subprocess
+import sys
+import textwrap
+import time
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from refjs.cli.main import main
+from sim.histories.records import AppRan
+from sim.plans.plan import Plan
+from sim.scenarios.custom import load_scenario
+from sim.scenarios.scenario import run
+
+pytest_plugins = ["pytester"]
+
+ROOT = Path(__file__).parents[3]
+EXAMPLES = ROOT / "examples" / "applications"
+MISTAKES = {
+    "retry_without_id": ("was stored 2 times", "no response"),
+    "ack_before_work": ("was acknowledged but never shipped", "shipping crashes"),
+    "not_idempotent": ("was charged 2 times", "again (delivery 2)"),
+    "short_ack_wait": ("two workers have", "again (delivery 2)"),
+    "update_without_revision": ("is not in the cart", "$KV.carts.cart"),
+}
+"""For each example, a part of its failure and a part of the line in the timeline that shows the cause."""
+
+
+def application(folder: Path, body: str) -> str:
+    """Write an application whose ``main`` has the given body, and return its name."""
+    modules = "asyncio, datetime, logging, os, random, socket, threading, time, uuid, nats"
+    path = folder / "app.py"
+    path.write_text(f"import {modules}\nasync def main(servers):\n{textwrap.indent(textwrap.dedent(body), '    ')}\n")
+    return f"{path}:main"
+
+
+def calm(name: str, seed: int = 1) -> AppRan:
+    """Run an application without faults."""
+    return next(run(load_scenario(name), seed, Plan(12_000, 13_000)).history.of(AppRan))
+
+
+def command(capsys: pytest.CaptureFixture[str], *words: str) -> tuple[int, Any]:
+    code = main(["sim", "app", *words, "--json"])
+    return code, json.loads(capsys.readouterr().out)
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("example", MISTAKES)
+def test_a_typical_mistake_is_found_and_explained(example: str, capsys: pytest.CaptureFixture[str]) -> None:
+    """Each faulty example fails within 50 seeds, and a timeline of at most ten lines shows the cause."""
+    code, result = command(capsys, str(EXAMPLES / f"{example}.py"), "--seeds", "50")
+
+    failure, cause = MISTAKES[example]
+    assert code == 3
+    assert failure in result["timeline"][-1]
+    assert any(cause in line for line in result["timeline"])
+    assert any("FAULT" in line for line in result["timeline"])
+    assert len(result["timeline"]) <= 10
+
+
+@pytest.mark.parametrize("seeds", [pytest.param(4, marks=pytest.mark.long), pytest.param(1000, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("example", MISTAKES)
+def test_a_corrected_example_passes(example: str, seeds: int, capsys: pytest.CaptureFixture[str]) -> None:
+    """The corrected version of each example raises no false alarm."""
+    assert command(capsys, f"{EXAMPLES / example}.py:fixed", "--seeds", str(seeds)) == (
+        0,
+        {"verdict": "ok", "seeds": seeds},
+    )
+
+
+@pytest.mark.long
+def test_a_saved_failure_replays_in_another_process(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """Another process with another hash seed sends and receives the same bytes at the same times."""
+    plan = tmp_path / "plan.yaml"
+    assert command(capsys, str(EXAMPLES / "retry_without_id.py"), "--out", str(plan))[0] == 3
+
+    words = [sys.executable, "-m", "refjs", "sim", "replay", str(plan)]
+    environment = {**os.environ, "PYTHONHASHSEED": "7"}
+    replayed = subprocess.run(words, cwd=ROOT, env=environment, capture_output=True, text=True, check=False)
+
+    assert replayed.returncode == 0, "exit code 1 would mean that the histories differ"
+    assert "identical" in replayed.stdout
+
+
+def test_clocks_randomness_and_executors_are_virtual(tmp_path: Path) -> None:
+    """Every clock follows simulated time, and random values depend only on the seed."""
+    name = application(
+        tmp_path,
+        """
+        from time import monotonic
+        start = monotonic()
+        await asyncio.gather(asyncio.to_thread(time.sleep, 60), asyncio.to_thread(time.sleep, 60))
+        time.sleep(120)
+        await asyncio.sleep(60)
+        print(round(monotonic() - start), datetime.datetime.now(datetime.UTC).isoformat(timespec="seconds"))
+        logging.info("%s", (random.random(), random.Random().random(), os.urandom(4), uuid.uuid4().hex))
+        """,
+    )
+    real = time.monotonic, os.urandom, socket.socket.__init__
+
+    first, again, other = ([each.text for each in calm(name, seed).events] for seed in (1, 1, 2))
+
+    assert first[0] == "logs: 240 2026-01-01T00:04:12+00:00"
+    assert first == again
+    assert not set(first[1].split()[1:]) & set(other[1].split())
+    assert (time.monotonic, os.urandom, socket.socket.__init__) == real
+
+
+def test_the_object_store_works(tmp_path: Path) -> None:
+    """nats-py's object store, which uses an executor and the wall clock, runs unmodified."""
+    body = """
+        store = await (await nats.connect(servers)).jetstream().create_object_store("files")
+        await store.put("a", b"x" * 300_000)
+        assert len((await store.get("a")).data) == 300_000
+    """
+
+    assert calm(application(tmp_path, body)).outcome == "returned"
+
+
+@pytest.mark.parametrize(
+    ("body", "outcome", "detail"),
+    [
+        ("assert len(servers) == 2", "assertion", "assert len(servers) == 2 (app.py:3)"),
+        ("{}['key']", "exception", "KeyError: 'key' (app.py:3)"),
+        ("raise SystemExit(1)", "exception", "SystemExit: 1 (app.py:3)"),
+        (
+            """\
+            async def handle(message): assert False, 'in a callback'
+            nc = await nats.connect(servers)
+            await nc.subscribe('a', cb=handle)
+            await nc.publish('a')
+            await asyncio.sleep(5)""",
+            "assertion",
+            "in a callback (app.py:3)",
+        ),
+        pytest.param("await asyncio.Event().wait()", "stalled", "it waits at app.py:3", marks=pytest.mark.long),
+    ],
+)
+def test_a_failure_names_its_line(tmp_path: Path, body: str, outcome: str, detail: str) -> None:
+    """An assertion, an exception and a stall are reported with the line of the application."""
+    ran = calm(application(tmp_path, body))
+
+    assert ran.outcome == outcome
+    assert ran.detail.endswith(detail)
+
+
+@pytest.mark.parametrize(
+    ("body", "sentence"),
+    [
+        ("try: socket.socket()\nexcept Exception: pass", "the application (app.py:3) opened a real socket"),
+        ("threading.Thread(target=print).start()", "started a thread"),
+        ("await nats.connect('nats://127.0.0.1:4222')", "connected to 127.0.0.1:4222; use only the URLs"),
+        ("await asyncio.start_server(print, port=0)", "called create_server, which is not simulated"),
+    ],
+)
+def test_the_real_world_is_refused(
+    tmp_path: Path, body: str, sentence: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """A socket, a thread or a foreign address ends the command with one sentence, even if the error is caught."""
+    assert main(["sim", "app", application(tmp_path, body)]) == 2
+    assert sentence in capsys.readouterr().err
+
+
+@pytest.mark.long
+def test_the_marker_runs_a_test_in_the_simulator(pytester: pytest.Pytester) -> None:
+    """A marked test passes or fails with a timeline, and can use other fixtures."""
+    pytester.makepyfile(
+        """
+        import asyncio, nats, pytest
+
+        @pytest.mark.refjs_sim(seeds=2)
+        @pytest.mark.parametrize("expected", [b"hello", b"goodbye"])
+        async def test_echo(sim_servers, expected):
+            await asyncio.sleep(60)
+            print("ready")
+            assert len(sim_servers) == 3 and expected == b"hello"
+        """
+    )
+
+    result = pytester.runpytest_subprocess("-p", "sim.pytest_plugin")  # an installation registers the same name
+
+    result.assert_outcomes(passed=1, failed=1)
+    result.stdout.fnmatch_lines(["The test fails with seed 0:", "*72.000 s  app logs: ready", "*FAILED assert*"])
