@@ -22,6 +22,7 @@ import pytest
 from hypothesis import HealthCheck, Phase, settings
 from hypothesis.internal.conjecture import providers
 
+import refjs.terminal
 import refjs.types.units
 from refjs.testing.peer import find_nats_server
 from tests.released_server import build_nats_server, numbers_of, release_of
@@ -66,6 +67,12 @@ def pytest_configure() -> None:
     """Refuse to call a run compiled that is not."""
     if os.environ.get("REFJS_COMPILED") and not CORE_IS_COMPILED:
         pytest.exit("REFJS_COMPILED is set, but the core found first on sys.path is not compiled", returncode=2)
+
+
+@pytest.fixture(autouse=True)
+def _no_progress_lines(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Keep progress lines out of a command's output, where they would appear only on a busy machine."""
+    monkeypatch.setattr(refjs.terminal, "QUIET_SECONDS", 3600.0)
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

@@ -6,8 +6,7 @@ receives, so a server behaves the same with and without an observer.
 
 from __future__ import annotations
 
-from abc import ABC, abstractmethod
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 if TYPE_CHECKING:
     from refjs.consumer.consumer import Consumer
@@ -35,34 +34,27 @@ class Change(NamedTuple):
     """The sequences that the stream spanned before the entry, if the entry emptied the stream."""
 
 
-class Observer(ABC):
+class Observer(Protocol):
     """Receives the operations of clients, the server's responses to them, and the changes to streams."""
 
-    @abstractmethod
     def operation(self, connection: Connection, operation: Operation) -> None:
         """Report a client's operation before the server handles it."""
 
-    @abstractmethod
     def delivered(self, connection: Connection, message: Message) -> None:
         """Report that the server is sending a message to a client."""
 
-    @abstractmethod
     def unheard(self, connection: Connection, message: Message) -> None:
         """Report that no client, stream, service or other server received a client's message."""
 
-    @abstractmethod
     def error(self, connection: Connection, text: str) -> None:
         """Report that the server is sending ``-ERR 'text'`` to a client."""
 
-    @abstractmethod
     def closed(self, connection: Connection, reason: str) -> None:
         """Report that a client's connection has closed."""
 
-    @abstractmethod
     def changed(self, change: Change) -> None:
         """Report that a replica on this server has applied a log entry."""
 
-    @abstractmethod
     def inactive(self, account: str, stream: str, consumer: Consumer) -> None:
         """Report that the server is about to delete a consumer because of its ``inactive_threshold``."""
 

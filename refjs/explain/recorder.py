@@ -8,7 +8,7 @@ from typing import final
 from refjs.broker.broker import Broker
 from refjs.consumer.consumer import Consumer
 from refjs.engine.connection import Connection
-from refjs.engine.observer import Change, Observer
+from refjs.engine.observer import Change
 from refjs.explain.client_log import ClientLog
 from refjs.explain.phrases import code
 from refjs.explain.record import Decision, Record
@@ -51,7 +51,9 @@ class Recorder:
 
 
 @final
-class _ServerObserver(Observer):
+class _ServerObserver:
+    """The ``refjs.engine.observer.Observer`` of one server."""
+
     def __init__(self, recorder: Recorder, broker: Broker, start: int) -> None:
         self._engine = broker.engine
         self._streams = recorder.streams

@@ -142,9 +142,11 @@ class VirtualLoop:
     # -- for asyncio --------------------------------------------------------------------------------------------
 
     def time(self) -> float:
+        """Return the application's time in seconds."""
         return self.now / SECOND
 
     def call_soon(self, callback: Callable[..., object], *args: object, context: Context | None = None) -> Any:
+        """Run a callback in the next iteration."""
         context = copy_context() if context is None else context
         handle = asyncio.Handle(callback, args, self._self, context)
         self._enqueue(handle, context)
@@ -155,6 +157,7 @@ class VirtualLoop:
     def call_at(
         self, when: float, callback: Callable[..., object], *args: object, context: Context | None = None
     ) -> Any:
+        """Run a callback at a simulated time."""
         context = copy_context() if context is None else context
         handle = asyncio.TimerHandle(when, callback, args, self._self, context)
         if when * SECOND < NEVER >> 1:
@@ -164,17 +167,20 @@ class VirtualLoop:
     def call_later(
         self, delay: float, callback: Callable[..., object], *args: object, context: Context | None = None
     ) -> Any:
+        """Run a callback after a simulated delay."""
         return self.call_at(self.time() + delay, callback, *args, context=context)
 
     def _timer_handle_cancelled(self, handle: asyncio.TimerHandle) -> None:
         """Do nothing, because a cancelled timer is skipped when it is due."""
 
     def create_future(self) -> Any:
+        """Return a new future."""
         future = _Future(loop=self._self)
         future.number = next(self._numbers)
         return future
 
     def create_task(self, coro: Coroutine[Any, Any, Any], **options: Any) -> Any:
+        """Start a task, and watch it for failed assertions."""
         task = _Task.__new__(_Task)
         task.number = next(self._numbers)  # The constructor already hashes the task.
         options["name"] = options.get("name") or f"Task-{task.number}"
@@ -199,12 +205,15 @@ class VirtualLoop:
     async def create_connection(
         self, factory: Callable[[], Any], host: object = None, port: object = None, **options: Any
     ) -> Any:
+        """Connect to a simulated server."""
         return await self._surroundings.connect(factory, host, port, options)
 
     def supervise(self, name: str, start: Start) -> asyncio.Future[object]:
+        """Run a service that the simulator may crash."""
         return self._surroundings.supervise(name, start)
 
     def call_exception_handler(self, context: dict[str, Any]) -> None:
+        """Report an exception that no task has handled."""
         if not self._is_closed and (error := context.get("exception")) is not None:
             self._surroundings.raised(error)
             if self._handler is not None:
@@ -213,27 +222,34 @@ class VirtualLoop:
     default_exception_handler = call_exception_handler
 
     def set_exception_handler(self, handler: Callable[..., object] | None) -> None:
+        """Set the application's own handler for such exceptions."""
         self._handler = handler
 
     def get_exception_handler(self) -> Any:
+        """Return the application's exception handler, or None."""
         return self._handler
 
     def add_signal_handler(self, *_arguments: object) -> None:
         """Do nothing, because a simulated application receives no signals."""
 
     def remove_signal_handler(self, _signal: int) -> bool:
+        """Return False, because no signal handler is ever installed."""
         return False
 
     def get_task_factory(self) -> None:
-        return None
+        """Return None, because the loop creates its own kind of task."""
+        return
 
     def get_debug(self) -> bool:
+        """Return False, because asyncio's debug mode measures real time."""
         return False
 
     def is_running(self) -> bool:
+        """Return whether the run is still in progress."""
         return not self._is_closed
 
     def is_closed(self) -> bool:
+        """Return whether the run has ended."""
         return self._is_closed
 
     def close(self) -> None:

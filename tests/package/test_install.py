@@ -44,19 +44,20 @@ EXAMPLES: Final = {
     "models": ("models", "--help"),  # uses_core.py explores one
     "oracle": ("oracle", "--help"),  # it would wait for questions
     "demo": ("demo", "--help"),  # `make demo` runs it
+    "ctl": ("ctl", "--help"),  # it needs a running server
     "bench": ("bench", "--help"),
 }
 """The smallest example of each subcommand."""
 
 OFFERS: Final = {
-    "": ("models", "oracle"),
-    "server": ("models", "oracle", "serve", "install-nats-server"),
-    "sim": ("models", "oracle", "sim", "conform"),
-    "campaign": ("models", "oracle", "sim", "conform"),
-    "conform": ("models", "oracle", "conform"),
-    "notebooks": ("models", "oracle", "sim", "conform"),
-    "demo": ("models", "oracle", "serve", "install-nats-server", "sim", "conform", "demo"),
-    "dev": ("models", "oracle", "serve", "install-nats-server", "sim", "conform", "demo"),
+    "": ("ctl", "models", "oracle"),
+    "server": ("ctl", "models", "oracle", "serve", "install-nats-server"),
+    "sim": ("ctl", "models", "oracle", "sim", "conform"),
+    "campaign": ("ctl", "models", "oracle", "sim", "conform"),
+    "conform": ("ctl", "models", "oracle", "conform"),
+    "notebooks": ("ctl", "models", "oracle", "sim", "conform"),
+    "demo": ("ctl", "models", "oracle", "serve", "install-nats-server", "sim", "conform", "demo"),
+    "dev": ("ctl", "models", "oracle", "serve", "install-nats-server", "sim", "conform", "demo"),
 }
 """The subcommands that work with each extra alone."""
 
