@@ -33,7 +33,7 @@ def _consume(policy: str) -> Callable[[TraceBuilder, Sequence[str]], None]:
     def use(trace: TraceBuilder, filters: Sequence[str]) -> None:
         for name, chosen in (("C", filters), ("D", filters[:2]), ("E", filters[-1:])):
             create_consumer(trace, {"filter_subjects": [*chosen], "deliver_policy": policy, "ack_wait": FAR}, name)
-            pull(trace, _MESSAGES + 1, name, no_wait=True)
+            pull(trace, _MESSAGES + 1, name)
 
     return use
 

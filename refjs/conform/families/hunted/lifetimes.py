@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from typing import Final, final
 
-from refjs.conform.families.consumers.requests import FAR, create_consumer, pull
-from refjs.conform.families.hunted.steps import chance, restart
+from refjs.conform.families.consumers.requests import FAR, create_consumer
+from refjs.conform.families.hunted.steps import chance, restart, take
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _EACH: Final = 40
@@ -132,7 +132,7 @@ class _Lifetime:
             changes: Sequence[Object] = ({"description": "changed"}, {"max_deliver": 5}, {"max_batch": 20})
             self._consumer |= self._chance.choice(changes)
             create_consumer(self.trace, self._consumer)
-        pull(self.trace, self._chance.randint(1, 4), no_wait=True)
+        take(self.trace, self._chance.randint(1, 4))
         for _ in range(self._chance.randint(0, 3)):
             self.trace.ack("%S.C", self._chance.randrange(12), self._chance.choice(("+ACK", "+ACK", "+TERM")))
 

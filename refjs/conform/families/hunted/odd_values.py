@@ -72,7 +72,7 @@ def _subject(trace: TraceBuilder, text: str, storage: str) -> None:
     trace.look()
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": subject})
     create_consumer(trace, {"filter_subject": subject, "ack_wait": FAR})
-    pull(trace, 3, no_wait=True)
+    pull(trace, 2, no_wait=True)
     trace.ask("STREAM.PURGE.%S", {"filter": f"%.{text}"})
     trace.look()
 
@@ -139,7 +139,7 @@ def _numeric(field: str, number: int) -> Case:
     publish(trace, "ab")
     policy = {"deliver_policy": "by_start_sequence"} if field == "opt_start_seq" else {}
     create_consumer(trace, {"ack_wait": FAR, **({} if is_stream else {field: number, **policy})})
-    pull(trace, 3, no_wait=True)
+    pull(trace, 2, no_wait=True)
     trace.look()
     rule = "STR-CRT-002" if is_stream else "CON-API-001"
     return trace.case(f"odd-values/{field}/{number}", f"The setting {field} has a very large value.", rule)

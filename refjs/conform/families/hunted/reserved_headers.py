@@ -47,7 +47,7 @@ def _delivered(trace: TraceBuilder, headers: Mapping[str, str]) -> None:
     trace.publish("%.a", "y")
     for name, headers_only in (("C", False), ("D", True)):
         create_consumer(trace, {"headers_only": headers_only, "ack_wait": FAR}, name)
-        pull(trace, 3, name, no_wait=True)
+        pull(trace, 2, name)
 
 
 def _republished(trace: TraceBuilder, headers: Mapping[str, str]) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from random import Random
 from typing import Final
 
+from refjs.conform.families.consumers.requests import pull
 from refjs.conform.traces.builder import TraceBuilder
 
 _QUIET: Final = 240
@@ -16,6 +17,15 @@ def restart(trace: TraceBuilder, *, kill: bool) -> None:
     trace.wait(_QUIET)
     trace.restart(kill=kill)
     trace.wait(_QUIET)
+
+
+def take(trace: TraceBuilder, count: int) -> None:
+    """Pull up to ``count`` messages one at a time, without waiting.
+
+    Old releases end a partly filled ``no_wait`` batch with the wrong status, which would hide every later difference.
+    """
+    for _ in range(count):
+        pull(trace, no_wait=True)
 
 
 def chance(family: str, number: int) -> Random:

@@ -10,6 +10,7 @@ from itertools import product
 from typing import Final
 
 from refjs.conform.families.consumers.requests import FAR, create_consumer, info, ms, publish, pull
+from refjs.conform.families.hunted.steps import take
 from refjs.conform.traces.builder import Case, TraceBuilder
 
 _TIMER: Final = 600
@@ -50,7 +51,7 @@ def _ack_wait(max_deliver: int) -> Callable[[TraceBuilder], Iterator[None]]:
         pull(trace)
         yield
         publish(trace, "a")
-        pull(trace, 2, no_wait=True)
+        take(trace, 2)
         info(trace)
 
     return scene
