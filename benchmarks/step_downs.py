@@ -33,6 +33,8 @@ from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 KINDS: Final[dict[str, Callable[..., ServerProcess]]] = {"refjs": RefjsServer, "nats-server": RealServer}
 PAGE: Final = ROOT / "docs" / "clusters.md"
 OUTCOMES: Final = ("served", "refused", "unanswered")
+_RATE: Final = 295
+"""The default number of requests per second. It includes one acknowledgement for each pull request."""
 _TIMEOUT_SECONDS: Final = 5.0
 _BACKLOG_SECONDS: Final = 0.05
 _START_SECONDS: Final = 60.0
@@ -46,7 +48,8 @@ system_account: SYS
 """
 _STREAM: Final = {"name": "S", "subjects": ["s"], "num_replicas": 3, "allow_direct": True}
 _WORKER: Final = {"durable_name": "worker", "ack_policy": "explicit", "deliver_policy": "new", "max_ack_pending": -1}
-_HEAD: Final = """{date}, nats-server {release}, {count} step-downs, on {cores} cores with a load average of {load:.0f}:
+_HEAD: Final = """{date}, nats-server {release}, {count} step-downs at {rate} requests per second, on {cores} cores
+with a load average of {load:.0f}:
 
 | request | refjs: served | refused | unanswered | nats-server: served | refused | unanswered |
 | --- | ---: | ---: | ---: | ---: | ---: | ---: |
@@ -59,10 +62,11 @@ Send: TypeAlias = Callable[[Client], Coroutine[None, None, object]]
 class Load:
     """The clients of one cluster. ``outcomes`` counts their requests by kind and outcome."""
 
-    def __init__(self, urls: list[str]) -> None:
+    def __init__(self, urls: list[str], rate: int) -> None:
         self.outcomes: Counter[tuple[str, str]] = Counter()
         self.release = ""
         self._urls = urls
+        self._rate = rate
         self._clients: list[Client] = []
         self._consumers = 0
         self._sequences: list[int] = []
@@ -80,7 +84,7 @@ class Load:
         await _insist(app, "STREAM.CREATE.S", _STREAM)
         await _insist(app, "CONSUMER.CREATE.S.worker", {"stream_name": "S", "config": _WORKER})
         await self._publish(app)
-        rates: list[tuple[Send, int]] = [
+        shares: list[tuple[Send, int]] = [
             (self._publish, 170),
             (self._get, 30),
             (self._pull, 30),
@@ -92,10 +96,10 @@ class Load:
         leaders = cycle([(app, "STREAM.LEADER.STEPDOWN.S"), (app, "CONSUMER.LEADER.STEPDOWN.S.worker"),
                          (admin, "META.LEADER.STEPDOWN")])  # fmt: skip
         servers = range(len(self._urls))
-        senders = [[await self._connect(index, "app") for index in servers] for _ in rates]
+        senders = [[await self._connect(index, "app") for index in servers] for _ in shares]
         async with asyncio.TaskGroup() as tasks:
-            for (send, rate), clients in zip(rates, senders, strict=True):
-                tasks.create_task(self._repeat(tasks, send, rate, clients))
+            for (send, share), clients in zip(shares, senders, strict=True):
+                tasks.create_task(self._repeat(tasks, send, self._rate * share / _RATE, clients))
             for _ in range(step_downs):
                 await asyncio.sleep(interval_seconds)
                 await _insist(*next(leaders))
@@ -115,7 +119,7 @@ class Load:
         self._clients.append(client)
         return client
 
-    async def _repeat(self, tasks: asyncio.TaskGroup, send: Send, rate: int, clients: list[Client]) -> None:
+    async def _repeat(self, tasks: asyncio.TaskGroup, send: Send, rate: float, clients: list[Client]) -> None:
         """Send ``rate`` requests per second, through each of ``clients`` in turn.
 
         If this process falls behind, it sends fewer requests. Its own backlog would otherwise cause timeouts.
@@ -192,17 +196,17 @@ async def _insist(client: Client, endpoint: str, body: object = None) -> bytes:
     raise TimeoutError(f"{endpoint} did not succeed within {_START_SECONDS:.0f} s")
 
 
-def _measure_one(kind: str, step_downs: int, interval_seconds: float) -> Load:
+def _measure_one(kind: str, rate: int, step_downs: int, interval_seconds: float) -> Load:
     with ClusterProcesses(KINDS[kind], config=_CONFIG) as cluster:
-        load = Load(cluster.urls)
+        load = Load(cluster.urls, rate)
         asyncio.run(load.run(step_downs, interval_seconds))
     return load
 
 
-def measure(step_downs: int, interval_seconds: float) -> dict[str, Load]:
+def measure(rate: int, step_downs: int, interval_seconds: float) -> dict[str, Load]:
     """Run both clusters at the same time, each with its own client process, and return the load of each."""
     with ProcessPoolExecutor(len(KINDS)) as pool:
-        runs = {kind: pool.submit(_measure_one, kind, step_downs, interval_seconds) for kind in KINDS}
+        runs = {kind: pool.submit(_measure_one, kind, rate, step_downs, interval_seconds) for kind in KINDS}
         return {kind: run.result() for kind, run in runs.items()}
 
 
@@ -219,13 +223,15 @@ def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m benchmarks.step_downs", description=__doc__)
     parser.add_argument("--count", type=int, default=100, help="the number of step-downs (default: 100)")
     parser.add_argument("--interval", type=float, default=1.0, help="the seconds between step-downs (default: 1)")
+    parser.add_argument("--rate", type=int, default=_RATE, help=f"the requests per second (default: {_RATE})")
     parser.add_argument("--write", action="store_true", help="also write the table to docs/clusters.md")
     options = parser.parse_args()
-    loads = measure(options.count, options.interval)
+    loads = measure(options.rate, options.count, options.interval)
     head = _HEAD.format(
         date=datetime.now(UTC).date(),
         release=loads["nats-server"].release,
         count=options.count,
+        rate=options.rate,
         cores=os.cpu_count(),
         load=os.getloadavg()[0],
     )
