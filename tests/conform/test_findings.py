@@ -10,16 +10,19 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
+from refjs.conform.corpus import Entry
 from refjs.conform.deviation import Deviation, Severity
+from refjs.conform.inprocess import in_process
 from refjs.conform.reports import baseline
 from refjs.conform.reports.failures import of_crash, of_vectors
 from refjs.conform.reports.grouping import deviations_of, findings_of, with_crashes_merged
 from refjs.conform.reports.steps import settings_in_words, steps_in_words
 from refjs.conform.reports.summary import sentence
-from refjs.conform.run import Report
+from refjs.conform.run import Report, run
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.trace import Trace
-from tests.conform.foreign import HARMFUL, HARMLESS, Change, in_info, in_responses
+from refjs.conform.vector import build
+from tests.conform.foreign import HARMFUL, HARMLESS, Change, Disguised, in_info, in_responses, replacing
 from tests.conform.helpers import disguised, failure_of
 from tests.support.stream_scenario import Scenario
 
@@ -155,6 +158,32 @@ def test_every_failed_vector_is_in_a_finding_that_cites_its_own_rule() -> None:
     assert {vector for each in findings for vector in each.vectors} == failed
 
 
+def test_a_widespread_failure_does_not_absorb_a_rare_one() -> None:
+    """A wrong byte count in every response says nothing about a wrong purge that happens to follow one."""
+
+    def edit(value: dict[str, Any]) -> dict[str, Any]:
+        changed = {"state": {**value["state"], "bytes": 1}} if "state" in value else {}
+        return {**value, **changed, **({"purged": 9} if "purged" in value else {})}
+
+    def vector(rule: str, *requests: tuple[str, dict[str, Any]]) -> Entry:
+        steps = [
+            {
+                "op": "request",
+                "subject": f"$JS.API.STREAM.{name}.S",
+                "json": {"name": "S"} if name == "CREATE" else {},
+                "expect": {"json": expected},
+            }
+            for name, expected in requests
+        ]
+        described = {"id": f"{rule}/1", "title": "", "requirements": [rule], "steps": [{"op": "connect"}, *steps]}
+        return Entry("", rule, build(described))
+
+    create = ("CREATE", {"state": {"bytes": 0}})
+    entries = [vector("STR-CRT-001", create), vector("STR-PRG-001", create, ("PURGE", {"purged": 0}))]
+    report = run("", lambda: Disguised(in_process()(), Change(in_responses(edit))), entries, salt="")
+    assert sorted(each.place for each in deviations_of(report, {})) == ["[0].json.purged", "[0].json.state.bytes"]
+
+
 def test_another_server_id_cites_the_rule_of_its_vector() -> None:
     """Text similarity used to outrank the vector's own rules."""
     report = disguised(["PRO-INF-*"], Change(in_info(lambda info: {**info, "server_id": ""})))
@@ -269,6 +298,13 @@ def test_a_failure_is_rated_and_described(
     failure = failure_of(trace, edit)
     assert failure.severity is severity
     assert sentence(failure) == words or (words is None and "got no response" in sentence(failure))
+
+
+def test_a_missing_second_info_does_not_break_clients() -> None:
+    """No client waits for it. The sentence describes the expected line in words, not as a JSON pattern."""
+    [finding] = deviations_of(disguised(["PRO-INF-006/1"], Change(replacing(rb"\AINFO .*connect_info.*\n", b""))), {})
+    assert finding.severity is Severity.APPLICATION
+    assert sentence(finding).startswith("The server sent nothing. It should have sent text matching INFO")
 
 
 def test_a_crash_comes_first_in_its_level() -> None:

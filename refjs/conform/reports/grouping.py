@@ -247,38 +247,37 @@ def _attach_consequences(nodes: Sequence[_Node]) -> set[int]:
     simplest = {key: min(group, key=lambda node: node.simplicity).test for key, group in groups.items()}
     in_test = {each[0].test: [(id(node.root), node) for node in each] for each in _grouped(nodes, lambda n: n.test)}
     rules_of = {key: {node.rule for node in tests.values()} for key, tests in firsts.items()}
-    of_one_rule = {key for key, found in rules_of.items() if len(found) == 1 and "" not in found}
     attached: set[int] = set()
     for key, group in groups.items():
         own = firsts[key]
         for other, _ in in_test[group[0].test]:
-            if groups[other][0].root is not group[0].root and own.keys() <= firsts[other].keys():
-                is_inseparable = simplest[other] in own or other in of_one_rule
-                if all(
-                    _follows(node, firsts[other][test], is_inseparable=is_inseparable) for test, node in own.items()
-                ):
-                    for node in group:
-                        node.evidence = CONSEQUENCE
-                    group[0].join(groups[other][0], CONSEQUENCE)
-                    attached |= {node.position for node in group}
-                    break
+            if groups[other][0].root is group[0].root or not own.keys() <= firsts[other].keys():
+                continue
+            spread = 0 if simplest[other] in own else len(rules_of[other]) + ("" in rules_of[other])
+            if all(_follows(node, firsts[other][test], spread) for test, node in own.items()):
+                for node in group:
+                    node.evidence = CONSEQUENCE
+                group[0].join(groups[other][0], CONSEQUENCE)
+                attached |= {node.position for node in group}
+                break
     return attached
 
 
-def _follows(node: _Node, cause: _Node, *, is_inseparable: bool) -> bool:
+def _follows(node: _Node, cause: _Node, spread: int) -> bool:
     """Return whether ``node`` can result from ``cause`` in the same test.
 
-    ``is_inseparable`` is False if ``cause`` is so widespread that it may be in the same test by chance. It is True if
-    all tests that show ``cause`` check one rule, or if even the simplest of them also shows ``node``.
+    ``spread`` is the number of rules whose tests show ``cause``, or 0 if even the simplest of those tests also shows
+    ``node``. A widespread failure is in the same test as others by chance.
     """
     if not _is_state(node) or not _is_state(cause):
         return False
     if node.failure.lane == cause.failure.lane:
-        return is_inseparable or (node.failure.minimal and _object_of(node) == _object_of(cause))
+        return spread <= 1 or (node.failure.minimal and _object_of(node) == _object_of(cause))
     if (step_index(cause.failure.lane) or 0) > (step_index(node.failure.lane) or 0):
         return False
     # A wrong response to a request that changes the state shows that the state is wrong from then on.
-    return is_inseparable or not is_read(step_of(cause.failure))
+    shows_change = not is_read(step_of(cause.failure)) and cause.symptom.request not in {"STREAM", "CONSUMER"}
+    return spread <= 1 or shows_change
 
 
 def _is_state(node: _Node) -> bool:

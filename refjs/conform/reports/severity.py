@@ -22,6 +22,7 @@ ORDER: Final = {severity: number for number, severity in enumerate(Severity)}
 
 _READ_CODES: Final = frozenset({"10014", "10037", "10039", "10058", "10059", "10071", "10076", "10164"})
 """The API error codes on which a client's own logic branches, for example to detect a conflict."""
+_EXPECTED_LINE: Final = re.compile(r'(?:"|\{"\$regex": "|text matching )(-ERR|INFO)')
 _STATUS_DIGITS: Final = 3
 _MESSAGE_NOT_FOUND: Final = frozenset({"10037", "404"})
 _NOT_FOUND: Final = frozenset({"10014", "10059"})
@@ -69,7 +70,7 @@ def _breaks_clients(failure: Deviation, contrast: Contrast) -> bool:
     field = contrast.members[0] if contrast.members else ""
     match contrast.kind:
         case Kind.CLOSED | Kind.NO_ANSWER | Kind.REFUSED | Kind.TOO_FEW:
-            return not _expects_rejection(failure)
+            return not _is_optional(failure)
         case Kind.ACCEPTED:
             return code_of(str(contrast.expected)) in _READ_CODES
         case Kind.OTHER_ERROR:
@@ -79,12 +80,16 @@ def _breaks_clients(failure: Deviation, contrast: Contrast) -> bool:
             return False
         case Kind.MISSING | Kind.FURTHER | Kind.VALUE:
             if not field:  # The protocol itself is violated.
-                return not _expects_rejection(failure)
+                return not _is_optional(failure)
             is_required = contrast.kind is Kind.MISSING and _REQUIRED_FIELDS.fullmatch(field) is not None
             return is_required or _READ_FIELDS.fullmatch(field) is not None
 
 
-def _expects_rejection(failure: Deviation) -> bool:
-    """Return whether the server was expected to reject invalid protocol, which no official client sends."""
-    is_error = str(failure.expected).startswith(('"-ERR', '{"$regex": "-ERR', "text matching -ERR"))
-    return failure.place == "(closed)" or (is_error and not str(failure.came).startswith('"-ERR'))
+def _is_optional(failure: Deviation) -> bool:
+    """Return whether official clients work without the protocol line or the disconnect that a step expected.
+
+    They do not wait for a later INFO, and they never send the invalid protocol that a server should reject.
+    """
+    expected = _EXPECTED_LINE.match(str(failure.expected))
+    is_missing = expected is not None and not str(failure.came).startswith(f'"{expected[1]}')
+    return is_missing or failure.place == "(closed)"

@@ -25,6 +25,14 @@ _PAUSE: Final = 100
 """A gap of at least this many ms between two steps of a trace is described as a wait."""
 _DURATIONS: Final = ("age", "wait", "window", "expires", "threshold", "heartbeat", "timeout", "ttl", "backoff")
 _UNITS: Final = (("h", 3600 * 10**9), ("min", 60 * 10**9), ("s", 10**9), ("ms", 10**6))
+_TYPES: Final = {
+    "any nonempty": "a non-empty value",
+    "any int": "an integer",
+    "any string": "a string",
+    "any bool": "true or false",
+    "any time": "a timestamp",
+    "any value": "present",
+}
 _ACTIONS: Final = {
     "STREAM.CREATE": "create stream {0}",
     "STREAM.UPDATE": "update stream {0}",
@@ -57,6 +65,8 @@ def shown(value: Json) -> str:
     """Format a value for use in a sentence. A literal string is put in backticks."""
     if value is None or value == "":
         return "absent" if value is None else "empty"
+    if isinstance(value, str) and value in _TYPES:
+        return _TYPES[value]
     is_description = isinstance(value, str) and value.startswith(("any ", "at least ", "between ", "one of ", "text "))
     return f"`{short(value, _SHOWN)}`" if isinstance(value, str) and not is_description else short(value, _SHOWN)
 

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import base64
+import json
 import re
+from contextlib import suppress
 from typing import Final
 
 from refjs.conform.deviation import Deviation
+from refjs.conform.differences import example
 from refjs.conform.frames import text_of
 from refjs.conform.imitation import Imitation
 from refjs.conform.interpreter import NOTHING_RECEIVED
@@ -216,6 +219,9 @@ def _message(value: Json) -> str:
 
 def _unquoted(text: Json) -> str:
     """Format text that a vector's failure holds as a JSON string."""
+    if isinstance(text, str) and text.startswith('{"$'):  # The text is a pattern, unless it was cut short.
+        with suppress(ValueError):
+            text = example(json.loads(text))
     if isinstance(text, str) and text.startswith('"'):
         return shown(text.strip('"').removesuffix("\\r\\n").replace('\\"', '"'))
     if isinstance(text, str) and (literal := _LITERAL.fullmatch(text)):
