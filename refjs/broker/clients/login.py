@@ -258,8 +258,9 @@ class Logins:
     def _refuse(self, connection: Connection, options: ConnectOptions, refused: LoginRefused) -> None:
         if refused.warning:
             self._engine.log(Level.WARN, refused.warning)
+        earlier = connection.admitted
         connection.options = options  # Keep the options so that monitoring can show the rejected user.
-        self._engine.log_client_error(connection, refused.reason or f"authentication error{who(options)}")
+        self._engine.log_client_error(connection, refused.reason or f"authentication error{who(options, earlier)}")
         connection.fail(refused.text)
 
     def _close_with_error(self, connection: Connection, text: str) -> None:
@@ -281,12 +282,17 @@ def _fill_in(options: ConnectOptions, cookies: Cookies) -> None:
     options.jwt = options.jwt or cookies.jwt
 
 
-def who(options: ConnectOptions) -> str:
-    """Return the log suffix that identifies a rejected user, with any auth token redacted."""
+def who(options: ConnectOptions, earlier: Admitted | None = None) -> str:
+    """Return the log suffix that identifies a rejected user, with any auth token redacted.
+
+    The user of a JWT is named only if an ``earlier`` CONNECT on the same connection has verified it.
+    """
     if options.nkey:
         return f" - Nkey {go_quote(options.nkey)}"
     if options.user:
         return f" - User {go_quote(options.user)}"
+    if options.jwt:
+        return f" - JWT User {go_quote(earlier.user)}" if earlier is not None and earlier.claims is not None else ""
     return ' - Token "[REDACTED]"' if options.auth_token else ""
 
 
@@ -296,7 +302,7 @@ def _label(account: Account, options: ConnectOptions, admitted: Admitted) -> str
     client = ":".join(part for part in (version, options.lang, options.name) if part)
     user = f"nkey:{options.nkey}" if options.nkey else f"user:{options.user}" if options.user else ""
     user = user or ("token" if options.auth_token else f"user:{admitted.user}" if admitted.user else "")
-    user = f"jwt:{admitted.user}" if admitted.claims is not None else user
+    user = f"jwt:{admitted.user}" if admitted.claims is not None and not options.nkey else user
     parts = (client, f"{account.label}/{user}" if user else "")
     return "".join([f" - {go_quote(part)}" for part in parts if part])
 

@@ -36,7 +36,7 @@ def beyond(limits: ConsumerLimits) -> str:
 
 @final
 class AccountUsage:
-    """A stream's stored bytes and consumer count, including the consumers of mirrors and sources (STR-API-020)."""
+    """A stream's stored bytes and consumer count. Only a standalone server counts direct consumers (STR-API-020)."""
 
     __slots__ = ("consumers", "size")
 
@@ -61,7 +61,8 @@ def of(host: StreamHost, about: str) -> bytes:
         return b""
     writer = Writer()
     writer.u64(host.replica.stream.store.bytes)
-    writer.u64(len(host.replica.consumers))
+    alone = host.engine.cluster_view.is_standalone
+    writer.u64(len([each for each in host.replica.consumers.values() if alone or not each.config.direct]))
     return writer.done()
 
 

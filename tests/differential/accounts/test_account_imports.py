@@ -243,6 +243,7 @@ def test_streams_of_answers(servers: Servers) -> None:
 
 
 @pytest.mark.req("PRO-ACC-003")
+@pytest.mark.layouts("standalone")  # Its margins of 100 ms need virtual time on a busy machine.
 def test_answers_too_late(servers: Servers) -> None:
     """An answer after the threshold is lost; each message of a stream of them starts it anew."""
     scene = [

@@ -56,8 +56,8 @@ def test_copies_of_streams_that_were_made_anew(both: list[Requester]) -> None:
 
 
 @pytest.mark.req("STR-API-020")
-def test_those_who_copy_count_as_consumers_of_the_account(both: list[Requester]) -> None:
-    """INFO counts the consumers of mirrors and sources, although the origin does not list them."""
+def test_those_who_copy_count_as_consumers_of_the_account(servers: Servers, both: list[Requester]) -> None:
+    """INFO counts the consumers of mirrors and sources, although the origin does not list them. A cluster does not."""
     counted: list[int] = []
     for server in both:
         remove_all(server)
@@ -73,7 +73,7 @@ def test_those_who_copy_count_as_consumers_of_the_account(both: list[Requester])
         assert isinstance(before, int)
         assert isinstance(after, int)
         counted.append(after - before)
-    assert counted == [2, 2]
+    assert counted == ([2, 2] if servers.layout.hubs == 1 else [0, 0])
 
 
 @pytest.mark.req("STR-SRC-012")

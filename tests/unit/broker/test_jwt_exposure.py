@@ -39,3 +39,17 @@ def test_the_api_audit_names_the_issuer_but_not_the_token() -> None:
     audit = client.receive()
     assert b'"issuer_key":"%b","name_tag":"user"' % world.account.public.encode() in audit
     assert token.encode() not in audit
+
+
+@pytest.mark.req("PRO-LOG-002")
+def test_the_log_names_only_a_verified_jwt_user() -> None:
+    """A rejected JWT is not described, unless the connection has already logged in with a valid one."""
+    world = World()
+    server = world.serve()
+    token, key = someone(world)
+    assert login(server, token, None, auth_token="t").closed
+    login(server, token, key).send(b'CONNECT {"jwt":"a.b.c"}\r\n')
+    errors = [
+        line.text.partition("authentication error")[2] for line in server.log if "authentication error" in line.text
+    ]
+    assert errors == ["", f' - JWT User "{key.public}"']

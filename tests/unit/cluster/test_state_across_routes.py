@@ -154,3 +154,16 @@ def test_a_request_outside_an_imported_api_has_no_responders() -> None:
         net.step(name, SecurityChanged(security()))
     net.run(SECOND)
     assert client.api("STREAM.NAMES")["error"]["err_code"] == 10039
+
+
+@pytest.mark.req("STR-API-020")
+def test_a_cluster_does_not_count_the_consumer_of_a_mirror() -> None:
+    """The account info of a cluster counts only the consumers that clients can list."""
+    net = cluster()
+    client = net.connect("n1")
+    client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"]})
+    client.api("STREAM.CREATE.M", {"name": "M", "mirror": {"name": "S"}})
+    client.store("s")
+    net.run(5 * SECOND)
+    assert client.api("STREAM.INFO.M")["state"]["messages"] == 1
+    assert client.api("INFO")["consumers"] == 0
