@@ -268,8 +268,8 @@
 
 - name: rule 53
   module: refjs.jetstream.api.stream_api
-  sound: 'elif known is not None and known.config != encode_config(config):'
-  faulty: 'elif known is not None:'
+  sound: is_taken = known is not None and known.config != encode_config(config)
+  faulty: is_taken = known is not None
 
 - name: rule 54
   module: refjs.jetstream.api.stream_api
@@ -368,7 +368,7 @@
 
 - name: rule 73
   module: refjs.jetstream.api.consumer_api
-  sound: refused = rules.check_unique(config, stream_config, others) or rules.check_update(known.config, config)
+  sound: refused = rules.check_unique(config, stream_config, others, profile) or rules.check_update(known.config, config)
   faulty: refused = rules.check_update(known.config, config)
 
 - name: rule 74
