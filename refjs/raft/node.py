@@ -476,7 +476,7 @@ def _up_to(entries: list[Entry], bytes_max: int) -> list[Entry]:
 
 
 def _kept_after(state: State, index: int) -> int:
-    """Return the index after which log entries stay in memory when the log is compacted up to ``index``.
+    """Return the last index to drop from memory when the log is compacted up to ``index``.
 
     Some compacted entries stay in memory for followers that are slightly behind. If a follower is still receiving an
     older snapshot, the leader keeps all entries after that snapshot, unless the entries are larger than the snapshot.

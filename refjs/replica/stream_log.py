@@ -219,7 +219,7 @@ class StreamLog(Log[GroupEntry]):
         self.lines.append(LogLine(level, f"JetStream stream {self._called}: {text}"))
 
     def _set_locations(self, entry: GroupEntry, location: int) -> None:
-        """Record the disk location of ``entry`` in each message that the entry contains."""
+        """Give each message in ``entry`` the disk location at which the entry is stored."""
         if isinstance(entry, Publish):
             entry.location = location
         elif isinstance(entry, Copied):

@@ -129,7 +129,7 @@ def corruption() -> Scenario:
     """Return the scenario that corrupts more files than the cluster can tolerate, so data loss is allowed."""
     return Scenario(
         "corruption",
-        "Files are corrupted on any number of servers. Do the servers keep running without serving corrupt data?",
+        "Files are corrupted on one, several or all servers. Do the servers keep running without serving corrupt data?",
         partial(_deploy_cluster_or_standalone, as_served=True),
         _damaging,
         clients=(),

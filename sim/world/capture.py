@@ -66,7 +66,7 @@ class Capture:
         self._held: dict[tuple[str, str], int] = {}
 
     def follow(self, source: str, target: str, frame: Frame, deliver: Callable[[], None]) -> Callable[[], None]:
-        """Record a message as sent now, and return a wrapper for ``deliver`` that also records each arrival."""
+        """Record that a message is being sent. Return a callback that records its arrival and then calls ``deliver``."""
         carried = CapturedMessage(self._world.now, source, target, frame)
         self.messages.append(carried)
 

@@ -1,4 +1,4 @@
-"""Plays traces on a server and confirms differences, for both the ``hunt`` and the ``trace`` command.
+"""Runs traces against a server, and repeats each difference to confirm it. ``hunt`` and ``trace`` both use this.
 
 A task is a generator that yields a ``Batch`` of traces, receives the differences that those traces revealed, and
 decides which traces to play next. The ``Scheduler`` plays the traces of all tasks concurrently, because a trace spends
