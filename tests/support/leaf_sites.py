@@ -3,12 +3,24 @@
 from __future__ import annotations
 
 import json
+import random
+import socket
 import urllib.request
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Any, Self
 
-from refjs.testing.cluster import free_ports
 from refjs.testing.peer import ServerProcess
+
+
+def stable_ports(count: int) -> list[int]:
+    """Return free ports below the ephemeral range, which no outgoing connection can take while a server is down."""
+    ports: set[int] = set()
+    while len(ports) < count:
+        port = random.SystemRandom().randrange(12_000, 32_000)
+        with suppress(OSError), socket.create_server(("127.0.0.1", port)):
+            ports.add(port)
+    return list(ports)
 
 
 def page(server: ServerProcess, path: str) -> Any:  # noqa: ANN401 - any JSON
@@ -34,7 +46,7 @@ class Site:
     ) -> None:
         self.name = name
         self.replicas = size
-        ports = free_ports(3 * size)
+        ports = stable_ports(3 * size)
         self.leaf_ports = ports[:size]
         routes = ",".join(f'"nats://127.0.0.1:{port}"' for port in ports[size : 2 * size])
         self.servers: list[ServerProcess] = []

@@ -25,10 +25,9 @@ from nats.aio.client import Client
 from nats.errors import Error
 
 from refjs.testing import identities
-from refjs.testing.cluster import free_ports
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 from tests.support.cluster_load import until
-from tests.support.leaf_sites import page
+from tests.support.leaf_sites import page, stable_ports
 from tests.support.released_refjs import check_out
 
 pytestmark = [pytest.mark.slow, pytest.mark.req("LEAF-CLU-001", "LEAF-CLU-002")]
@@ -48,7 +47,7 @@ class Chart:
         self.servers: dict[str, ServerProcess] = {}
         self.ended_logs: list[str] = []
         self._folder = folder
-        ports = iter(free_ports(4 * len(HUBS + LEAVES)))
+        ports = iter(stable_ports(4 * len(HUBS + LEAVES)))
         self._ports = {
             name: {use: next(ports) for use in ("client", "route", "leaf", "http")} for name in HUBS + LEAVES
         }

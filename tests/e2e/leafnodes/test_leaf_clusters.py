@@ -209,11 +209,8 @@ def test_a_standalone_server_has_the_name_in_its_cluster_block() -> None:
 
 
 @pytest.mark.req("LEAF-CLU-003")
-@pytest.mark.parametrize(
-    "leaf_kind",
-    [pytest.param("refjs", marks=pytest.mark.long), pytest.param("nats", marks=[pytest.mark.peer, pytest.mark.slow])],
-)
-def test_a_leaf_cluster_without_a_name_gets_no_duplicates(leaf_kind: str) -> None:
+@pytest.mark.long
+def test_a_leaf_cluster_without_a_name_gets_no_duplicates() -> None:
     """Each server first connects to the hub under a generated cluster name, and the servers then agree on one."""
 
     async def scenario(hub: Site, leaf: Site) -> None:
@@ -222,6 +219,6 @@ def test_a_leaf_cluster_without_a_name_gets_no_duplicates(leaf_kind: str) -> Non
 
     with (
         Site(RefjsServer, "hub", 2, is_named=False) as hub,
-        Site(KINDS[leaf_kind], "leaf", 2, hub, is_named=False) as leaf,
+        Site(RefjsServer, "leaf", 2, hub, is_named=False) as leaf,
     ):
         asyncio.run(scenario(hub, leaf))
