@@ -17,9 +17,9 @@ from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from refjs.conform.check_server import run_vectors
+    from refjs.conform.hunting.reproduction import reproduce
     from refjs.conform.link import TargetError
     from refjs.conform.owned.server import OwnedServer
-    from refjs.conform.reproduction import reproduce
     from refjs.conform.run import Outcome, Report, Verdict
     from refjs.conform.vector import VectorError
 else:
@@ -32,7 +32,7 @@ else:
             "refjs.conform.check_server": ("run_vectors",),
             "refjs.conform.link": ("TargetError",),
             "refjs.conform.owned.server": ("OwnedServer",),
-            "refjs.conform.reproduction": ("reproduce",),
+            "refjs.conform.hunting.reproduction": ("reproduce",),
             "refjs.conform.run": ("Outcome", "Report", "Verdict"),
             "refjs.conform.vector": ("VectorError",),
         },

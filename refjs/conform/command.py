@@ -22,6 +22,7 @@ from refjs.conform.check_server import IN_PROCESS, check_server, reached, survey
 from refjs.conform.flags import URL_HELP, add_shared_flags, target_of
 from refjs.conform.hunting import command as hunting_command
 from refjs.conform.hunting import trace_command
+from refjs.conform.hunting.confirmation import confirmed
 from refjs.conform.internal_error import INTERNAL_ERROR, InternalError, recorded
 from refjs.conform.levels import level_of_vector
 from refjs.conform.limits import MAX_JOBS, whole_number
@@ -240,7 +241,7 @@ def _run(args: argparse.Namespace, console: Console) -> int:
         results = Results(url=args.url, start=args.start, jobs=args.jobs, verdicts=verdicts)
         with recorded(results.errors, "reading the failures"):
             results.failures += failures.of_vectors(verdicts, by_id)
-    code = write_reports(args, results, console)
+    code = write_reports(args, results, console, confirmed)
     if verdicts.lost:
         missed = counted(sum(each.reason == LOST for each in verdicts.outcomes), "vector")
         return _print_error(f"The server became unreachable, so {missed} did not run. {verdicts.lost}", UNREACHABLE)

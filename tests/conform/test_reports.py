@@ -144,6 +144,17 @@ def test_a_shortened_vector_still_saves_the_names_that_it_uses() -> None:
     assert VectorRun(BrokerLink(new_broker()), {"u": "REFJS001"}).run(shortened) is None
 
 
+def test_the_vector_for_a_refused_pull_keeps_listening() -> None:
+    """The bug may be that a message follows the refusal."""
+    script = Scenario()
+    script.consumer()
+    script.pull("refused", body={"id": "nobody"})
+    script.publish()
+    steps = as_vector(script.trace(), checked={"refused"})["steps"]
+    assert isinstance(steps, list)
+    assert steps[-1] == {"op": "silent", "sub": ["refused"]}
+
+
 def test_a_cluster_vector_has_a_reproduction() -> None:
     """Only the transcript is left out, because the in-process server is not a cluster."""
     test = next(entry.vector for entry in corpus.read() if entry.vector.servers)

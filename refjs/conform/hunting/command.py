@@ -11,6 +11,7 @@ from rich.console import Console
 
 from refjs.conform.deviation import Deviation
 from refjs.conform.flags import URL_HELP, add_shared_flags, target_of
+from refjs.conform.hunting.confirmation import confirmed
 from refjs.conform.hunting.hunt import Hunt
 from refjs.conform.internal_error import InternalError
 from refjs.conform.limits import MAX_HOURS, MAX_SEED, whole_number
@@ -120,10 +121,10 @@ def run(args: argparse.Namespace, console: Console) -> int:
         if not hunt.results.failures:
             raise
         hunt.results.untried.append("The hunt ended early.")
-        write_reports(args, hunt.results, console)
+        write_reports(args, hunt.results, console, confirmed)
         raise
     except Exception as error:  # noqa: BLE001 (the results so far must survive any bug)
         hunt.results.errors.append(InternalError.of("hunting", error))
-    code = write_reports(args, hunt.results, console)
+    code = write_reports(args, hunt.results, console, confirmed)
     console.print(f"Ran {counted(hunt.played, 'trace')} in addition to the vectors.", soft_wrap=True)
     return code

@@ -210,10 +210,14 @@ def _publication(step: Object) -> str:
     headers: dict[str, Json] = given if isinstance(given, dict) else {}
     if "header_block" in step or any(isinstance(value, list) for value in headers.values()):
         raise NoVectorError("nats-py cannot send these headers.")
-    pairs = ", ".join(f"{_text(name)}: {_text(str(value))}" for name, value in headers.items())
+    pairs = ", ".join(f"{_text(name)}: {_header_value(str(value))}" for name, value in headers.items())
     if pairs:
         described.append(f"headers={{{pairs}}}")
     return ", ".join(described)
+
+
+def _header_value(text: str) -> str:
+    return f"str({_text(text)})" if _VARIABLE.fullmatch(text) else _text(text)  # A counter is an integer.
 
 
 def _payload(step: Object) -> str:

@@ -217,7 +217,9 @@ class _Writer:
             self._add("pub", **members)
             return due
         answers = self._recording.lanes[step.lane]
-        if len(answers) == 1 and any(each.heard is answers[0] for each in due) and _asks_once(step):
+        # A request step stops listening after one response, but a faulty server may answer a refused pull twice.
+        is_watched = isinstance(step, Request) and step.subject.startswith(_NEXT) and step.lane in (self._checked or ())
+        if not is_watched and len(answers) == 1 and any(each.heard is answers[0] for each in due) and _asks_once(step):
             expected = self._expected(step.lane, answers[0])
             again: Object = {"eventually": "20s"} if step.lane.startswith(REST) else {}
             self._add("request", **members, **({"expect": expected} if expected else {}), **again)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import NamedTuple
+from typing import NamedTuple, TypeAlias
 
 from msgspec import structs
 
@@ -15,12 +15,14 @@ from refjs.conform.internal_error import INTERNAL_ERROR, InternalError, recorded
 from refjs.conform.levels import Level
 from refjs.conform.redaction import Secrets, public_target
 from refjs.conform.reports import baseline
-from refjs.conform.reports.confirmation import confirmed
 from refjs.conform.reports.contrast import ENDINGS
 from refjs.conform.reports.grouping import by_urgency, with_crashes_merged
 from refjs.conform.reports.results import Results
 from refjs.conform.run import IMITATION, Outcome, Report, Verdict
 from refjs.conform.scorecard import Scorecard, scorecard_of
+
+Confirm: TypeAlias = Callable[[Sequence[Deviation], Results], Sequence[Deviation]]
+"""A function that runs the reproductions of findings, and returns the findings with ``reproduced`` set."""
 
 
 class Judgement(NamedTuple):
@@ -50,7 +52,9 @@ class Judgement(NamedTuple):
         return int(bool(self.new) or lacks_level or any(each.vectors for each in self.unconfirmed))
 
 
-def judge(results: Results, accepted: Mapping[str, str], wanted: Collection[Level], *, strict: bool) -> Judgement:
+def judge(
+    results: Results, accepted: Mapping[str, str], wanted: Collection[Level], confirm: Confirm, *, strict: bool
+) -> Judgement:
     """Group the failures, apply the baseline ``accepted``, and run the reproduction of each new finding.
 
     ``wanted`` holds the levels that the server must have.
@@ -65,7 +69,7 @@ def judge(results: Results, accepted: Mapping[str, str], wanted: Collection[Leve
     if results.can_reproduce:
         # Ctrl-C skips the reproductions, but the reports are still written.
         with suppress(KeyboardInterrupt), recorded(results.errors, "running the reproductions"):
-            new = by_urgency(with_crashes_merged(confirmed(new, results)))
+            new = by_urgency(with_crashes_merged(confirm(new, results)))
     tolerated = [] if strict else [each for each in new if each.severity is Severity.IMITATION]
     failing = [each for each in new if strict or each.severity is not Severity.IMITATION]
     verdicts = results.verdicts and _final_verdicts(results.verdicts, findings, strict=strict)

@@ -18,7 +18,7 @@ from refjs.conform.internal_error import recorded
 from refjs.conform.matching import Json
 from refjs.conform.reports import baseline
 from refjs.conform.reports.as_json import finding_json
-from refjs.conform.reports.judgement import Judgement, errors_of, judge
+from refjs.conform.reports.judgement import Confirm, Judgement, errors_of, judge
 from refjs.conform.reports.page import as_page
 from refjs.conform.reports.results import Results
 from refjs.conform.reports.scripts import Scripts, other_forms, program_of
@@ -42,7 +42,7 @@ def add_report_flags(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--verbose", action="store_true", help=verbose)
 
 
-def write_reports(args: argparse.Namespace, results: Results, console: Console) -> int:
+def write_reports(args: argparse.Namespace, results: Results, console: Console, confirm: Confirm) -> int:
     """Print the summary, write the report files that ``args`` requests, and return the exit code.
 
     An internal error in one report does not keep the others from being written. Raises ``BaselineError`` if the
@@ -50,7 +50,7 @@ def write_reports(args: argparse.Namespace, results: Results, console: Console) 
     """
     accepted = baseline.read(args.baseline)
     with Progress("Running the reproductions"):
-        judged = judge(results, accepted, args.level, strict=args.strict)
+        judged = judge(results, accepted, args.level, confirm, strict=args.strict)
     with recorded(results.errors, "printing the report"):
         if judged.verdicts is not None and judged.card is not None:
             report.print_report(console, judged.verdicts, judged.card, verbose=args.verbose)
@@ -97,13 +97,13 @@ def _listed(judged: Judgement) -> Iterator[Deviation]:
 
 
 def _scripts(finding: Deviation, results: Results) -> Scripts:
-    scripts, during = Scripts(), f"writing the reproduction of {finding.id}"
+    scripts, program, during = Scripts(), "", f"writing the reproduction of {finding.id}"
     with recorded(results.errors, during):
         release = DEFAULT if results.verdicts is None else profile(results.verdicts.profile.checked_as)
         scripts = other_forms(finding, release)
     with recorded(results.errors, during):
-        return scripts._replace(program=program_of(finding, results.release))
-    return scripts
+        program = program_of(finding, results.release)
+    return scripts._replace(program=program)
 
 
 def _as_json(judged: Judgement, scripts: Mapping[str, Scripts]) -> str:

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from refjs.conform.access import at_any_port
 from refjs.conform.concurrency import side_by_side
 from refjs.conform.deviation import Deviation, Severity
+from refjs.conform.hunting.reproduction import Result, attempt
 from refjs.conform.internal_error import recorded
 from refjs.conform.levels import is_exclusive
 from refjs.conform.link import TargetError
@@ -20,7 +21,6 @@ from refjs.conform.reports.contrast import Kind, contrast_of
 from refjs.conform.reports.results import Results
 from refjs.conform.reports.scripts import test_of
 from refjs.conform.reports.severity import ORDER
-from refjs.conform.reproduction import Result, attempt
 from refjs.conform.traces.trace import has_restarts
 
 _OWN_SERVERS: Final = 3
