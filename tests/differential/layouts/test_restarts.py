@@ -23,17 +23,27 @@ def _await_messages(client: Requester, stream: str, count: int) -> None:
         time.sleep(0.1)
 
 
+def _served(client: Requester, subject: str, body: bytes, block: bytes = b"") -> bytes:
+    """Return the first message that is not "no responders", which is the answer until a leader has been elected."""
+    deadline = time.monotonic() + _PATIENCE_SECONDS
+    while True:
+        client.publish(subject, b"_R.served", body, block)
+        while not (message := client.receive())[0]:
+            pass
+        if not message[1].startswith(b"NATS/1.0 503"):
+            return message[1]
+        assert time.monotonic() < deadline, f"nobody serves {subject}"
+        time.sleep(0.1)
+
+
 def _use(deployment: Deployment, before: int) -> list[Json]:
     """Publish, read and fetch one message through each server. One message per server has the same ID in each round."""
     seen: list[Json] = []
     for number, name in enumerate(deployment.servers):
         with Requester((deployment.host, deployment.port)) as client:
             block = f"NATS/1.0\r\nNats-Msg-Id: {name}\r\n\r\n".encode()
-            seen += [json.loads(client.request("s", b"once", block)), json.loads(client.request("s", b"%d" % number))]
-            client.publish("$JS.API.CONSUMER.MSG.NEXT.S.C", b"_R.pulled", b"1")
-            while not (delivery := client.receive())[0]:
-                pass
-            seen.append(delivery[1].decode())
+            seen += [json.loads(_served(client, "s", b"once", block)), json.loads(client.request("s", b"%d" % number))]
+            seen.append(_served(client, "$JS.API.CONSUMER.MSG.NEXT.S.C", b"1").decode())
             seen.append(client.ask("CONSUMER.INFO.S.C")["num_pending"])
     with Requester((deployment.host, deployment.port)) as client:
         _await_messages(client, "M", before + len(deployment.servers))

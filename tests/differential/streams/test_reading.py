@@ -35,7 +35,7 @@ def test_every_request_is_known(servers: Servers) -> None:
     """Each subject of the API is answered with its own type, about the stream that its place in the subject names."""
     # A nats-server cluster does not respond to a snapshot request for a missing stream (docs/divergences.md).
     endpoints = [each for each in ENDPOINTS if servers.layout.hubs == 1 or "SNAPSHOT" not in each]
-    with servers.pair(reuse=True) as pair, connected(pair) as both:
+    with servers.pair() as pair, connected(pair) as both:
         answers = [[each.request(f"$JS.API.{endpoint}", b'{"x":1}') for endpoint in endpoints] for each in both]
     assert answers[1] == answers[0]
     kinds = [json.loads(answer)["type"] for answer in answers[0]]
