@@ -368,6 +368,7 @@ _TRACES = (
 
 
 @pytest.mark.req("EVT-SYS-008")
+@pytest.mark.layouts("standalone", "cluster", "operator", "callout")  # For leaf nodes, see docs/divergences.md.
 def test_latency_metrics(servers: Servers) -> None:
     """The latency of a service is told, and why there is none."""
     scene = [

@@ -55,6 +55,8 @@ def differences(real: Json, ours: Json, path: str = "") -> Iterator[str]:
             real, ours = ({str(each["acc"]): each for each in side if isinstance(each, dict)} for side in (real, ours))
         elif path.endswith((".routes", ".leafs")):
             real, ours = sorted(real, key=_names), sorted(ours, key=_names)
+        elif path.endswith(".connections"):
+            real, ours = sorted(real, key=_leaf_order), sorted(ours, key=_leaf_order)
     if isinstance(real, dict) and isinstance(ours, dict):
         if real.get("name") == CALLOUT:  # The connection of the harness's own service.
             return
@@ -71,6 +73,12 @@ def differences(real: Json, ours: Json, path: str = "") -> Iterator[str]:
 
 def _names(item: Json) -> str:
     return str([item.get(name) for name in _NAMES]) if isinstance(item, dict) else ""
+
+
+def _leaf_order(item: Json) -> str:
+    """Keep clients in their order, and sort the leaf node connections, which are opened concurrently."""
+    is_leaf = isinstance(item, dict) and item.get("kind") == "Leafnode"
+    return str([item.get(name) for name in ("account", "in_msgs", "out_msgs")]) if is_leaf else ""  # type: ignore[union-attr]
 
 
 def _brief(value: Json) -> str:
@@ -135,7 +143,8 @@ def _answers(client: SystemClient, subject: str, body: str) -> Json:
     first = {
         _sender(answer) or str(number): answer for number, (_, answer) in reversed(list(enumerate(client.messages)))
     }
-    return [first[name] for name in sorted(first)]
+    # A nats-server hub responds to a leaf's USER.INFO too (docs/divergences.md). Leaves sort before hubs.
+    return [first[name] for name in sorted(first)[: 1 if subject.endswith("USER.INFO") and "l1" in first else None]]
 
 
 def _sender(message: Json) -> str:
@@ -143,7 +152,7 @@ def _sender(message: Json) -> str:
     return str(server.get("name", "")) if isinstance(server, dict) else ""
 
 
-OWN: Final = ("USER.INFO", "ACCOUNT.PING.CONNZ", "SERVER.PING.CONNZ", "ACCOUNT.PING.STATZ", "SERVER.PING")
+OWN: Final = ("ACCOUNT.PING.CONNZ", "SERVER.PING.CONNZ", "ACCOUNT.PING.STATZ", "SERVER.PING", "USER.INFO")
 REQUESTS: Final = {
     "servers": ("sys", [(f"$SYS.REQ.SERVER.PING{kind}", body) for kind, body in OF_SERVER]),
     "accounts": ("sys", [(f"$SYS.REQ.ACCOUNT.{name}.{kind}", body) for name, kind, body in ABOUT_ACCOUNTS]),
@@ -194,7 +203,8 @@ def test_connection_events(servers: Servers) -> None:
 
 def test_monitoring_pages(servers: Servers) -> None:
     """The pages of each server have the same fields and values."""
-    paths = [path.replace("$G", "A") for path in PAGES if not re.search("callback|sort=", path)]  # Ties have no order.
+    unordered = "callback|sort=" + "|offset=1" * bool(servers.layout.leaves)  # Ties and leaf nodes have no order.
+    paths = [path.replace("$G", "A") for path in PAGES if not re.search(unordered, path)]
 
     def read_all(deployment: Deployment) -> Json:
         assert isinstance(deployment, Network)
