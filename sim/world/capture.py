@@ -66,7 +66,7 @@ class Capture:
         self._held: dict[tuple[str, str], int] = {}
 
     def follow(self, source: str, target: str, frame: Frame, deliver: Callable[[], None]) -> Callable[[], None]:
-        """Record that a message is being sent. Return a callback that records its arrival and then calls ``deliver``."""
+        """Record a sent message. Return a callback that records its arrival and then calls ``deliver``."""
         carried = CapturedMessage(self._world.now, source, target, frame)
         self.messages.append(carried)
 
