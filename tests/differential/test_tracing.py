@@ -42,6 +42,7 @@ accounts {
 """
 _PARENT: Final = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-0"
 UNTRACED: Final = ({"traceparent": _PARENT + "0"}, {"Nats-Trace-Dest": "trace disabled"})
+_LEAF: Final = 4
 TIMEOUT: Final = 20.0
 
 
@@ -67,6 +68,8 @@ async def _traces(reported: asyncio.Queue[Msg], reached: list[Subscription], *, 
             if "error" in event and event["type"] == "js":
                 event["error"] = "any"  # nats-server has words of its own here
         events = sorted(trace["events"], key=str)  # the order is chance there
+        if any(event["type"] == "eg" and event["kind"] == _LEAF and "acc" in event for event in events):
+            events = [event for event in events if event["type"] != "se"]  # see docs/divergences.md, "Leaf nodes"
         found.append((message.subject, _without_chance(trace["request"]), events, sorted(trace)))
     return [sorted(found, key=str), [await _drain(each) for each in reached]]
 

@@ -36,6 +36,7 @@ _SHARED = SecurityConfig(
 
 
 @pytest.mark.req("PRO-ACC-003", "EVT-ADV-001", "EVT-SYS-008")
+@pytest.mark.layouts("standalone", "cluster", "operator", "callout")  # A leaf has no imports to share through.
 def test_who_asks_is_told_as_far_as_it_is_shared(servers: Servers) -> None:
     """Requests, audits of the API, and latency metrics name the account, and its user only where the import shares."""
     scene = [

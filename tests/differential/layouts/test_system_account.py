@@ -51,12 +51,7 @@ def differences(real: Json, ours: Json, path: str = "") -> Iterator[str]:
     if _NOT_COMPARED.fullmatch(path):
         return
     if isinstance(real, list) and isinstance(ours, list):
-        if path.endswith(".account_statz"):
-            real, ours = ({str(each["acc"]): each for each in side if isinstance(each, dict)} for side in (real, ours))
-        elif path.endswith((".routes", ".leafs")):
-            real, ours = sorted(real, key=_names), sorted(ours, key=_names)
-        elif path.endswith(".connections"):
-            real, ours = sorted(real, key=_leaf_order), sorted(ours, key=_leaf_order)
+        real, ours = _ordered(real, path), _ordered(ours, path)
     if isinstance(real, dict) and isinstance(ours, dict):
         if real.get("name") == CALLOUT:  # The connection of the harness's own service.
             return
@@ -69,6 +64,14 @@ def differences(real: Json, ours: Json, path: str = "") -> Iterator[str]:
             yield from differences(one, other, f"{path}[]")
     elif real != ours:
         yield f"{path}: nats-server {_brief(real)}, refjs {_brief(ours)}"
+
+
+def _ordered(items: list[Json], path: str) -> Json:
+    if path.endswith(".account_statz"):
+        return {str(each["acc"]): each for each in items if isinstance(each, dict)}
+    if path.endswith((".routes", ".leafs")):
+        return sorted(items, key=_names)
+    return sorted(items, key=_leaf_order) if path.endswith(".connections") else items
 
 
 def _names(item: Json) -> str:

@@ -37,22 +37,25 @@ def remove_all(server: Requester) -> None:
 @pytest.mark.layouts(alternate=True)
 @pytest.mark.parametrize("scene", SCENES, ids=lambda scene: scene.__name__)
 @pytest.mark.long
-def test_copies(both: list[Requester], scene: Callable[[Stage], None]) -> None:
+def test_copies(servers: Servers, both: list[Requester], scene: Callable[[Stage], None]) -> None:
     """Both servers end every scene with the same streams."""
     stages = [Stage(server) for server in both]
     for stage in stages:
         remove_all(stage.server)
         scene(stage)
     ours, theirs = stages
+    if servers.layout.hubs > 1:  # A nats-server cluster omits a mirror's duplicate window (docs/divergences.md).
+        for config in [each for each in ours.seen if isinstance(each, dict) and "mirror" in each]:
+            config.pop("duplicate_window", None)
     assert ours.seen == theirs.seen
 
 
 @pytest.mark.slow
 @pytest.mark.layouts("standalone", "cluster")
 @pytest.mark.req("STR-SRC-008")
-def test_copies_of_streams_that_were_made_anew(both: list[Requester]) -> None:
+def test_copies_of_streams_that_were_made_anew(servers: Servers, both: list[Requester]) -> None:
     """Both servers notice that an origin is another one, within half a minute."""
-    test_copies(both, recreated_origins)
+    test_copies(servers, both, recreated_origins)
 
 
 @pytest.mark.req("STR-API-020")
