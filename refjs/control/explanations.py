@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from refjs import explain as explaining
 from refjs.control.fields import ControlError, Json
-from refjs.explain import Decision, Question, QuestionError
+from refjs.explain import Decision, Question, QuestionError, Recorder
 from refjs.explain.answer import describe
 
 if TYPE_CHECKING:
@@ -17,11 +17,24 @@ def _lines(decisions: list[Decision], otherwise: str) -> list[str]:
     return [line for each in decisions for line in describe(each).split("\n")] or [otherwise]
 
 
+def _recorder(sandbox: Sandbox) -> Recorder:
+    """Return the recorder, after telling it which servers a fault currently stops or isolates."""
+    faults = sandbox.recorder.servers.faults = {}
+    for identity, outage in sandbox.outages.items():
+        said, change = f"Fault {identity} (`{outage}`) is in force.", f"End the fault with `heal {identity}`."
+        members = [] if outage.kind == "slow_disk" else outage.members
+        if outage.kind == "disk_full":
+            members = [each for each in members if each.broker.jetstream and each.broker.jetstream.fault]
+            said += " A write has failed, so JetStream is disabled there."
+        faults.update({each.name: Decision("server_fault", said, change=change) for each in members})
+    return sandbox.recorder
+
+
 def explain(sandbox: Sandbox, **fields: Any) -> Json:  # noqa: ANN401 - the fields of ``Question``
     """Handle the operation ``explain``."""
     question = Question(**{name: value for name, value in fields.items() if value is not None})
     try:
-        answer = explaining.explain(sandbox.recorder, question)
+        answer = explaining.explain(_recorder(sandbox), question)
     except QuestionError as error:
         raise ControlError(str(error)) from None
     return answer.to_json() | {"text": _lines(answer.reasons, "The record holds nothing about this.")}
@@ -35,7 +48,7 @@ def warnings(sandbox: Sandbox) -> Json:
 
 def problems(sandbox: Sandbox) -> Json:
     """Handle the operation ``problems``."""
-    found = explaining.suspicious(sandbox.recorder)
+    found = explaining.suspicious(_recorder(sandbox))
     return {"problems": [each.to_json() for each in found], "text": _lines(found, "Nothing looks suspicious.")}
 
 

@@ -82,6 +82,7 @@ def power_failure(sandbox: Sandbox, *, targets: list[str], stream: str | None, d
     for member in members:
         member.kill()
         member.disk.lose_unsynced()
+    sandbox.recorder.power_failed([each.name for each in members])
     return _begin(sandbox, Outage("power_failure", members, sandbox.restart), duration)
 
 

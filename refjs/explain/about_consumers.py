@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, final
 
 from refjs.consumer.consumer import Consumer
@@ -12,12 +13,13 @@ from refjs.explain.recorder import Recorder
 from refjs.jetstream.consumers.push_delivery import PushDelivery
 from refjs.stream.search import next_matching
 from refjs.subject.grammar import matches
-from refjs.types.config import AckPolicy, PriorityPolicy, ReplayPolicy
+from refjs.types.config import AckPolicy, DeliverPolicy, PriorityPolicy, ReplayPolicy
 from refjs.types.units import Seq
 
 if TYPE_CHECKING:
     from refjs.jetstream.streams.stream_host import StreamHost
 
+_CREATED = ("consumer_created", "started_later")
 _NOTEWORTHY = (
     *("fault", "late_ack", "malformed_ack", "needless_ack", "nak_ignores_backoff", "redelivered", "terminated"),
     *("acked_by_later_ack", "started_later", "consumer_reset", "request_failed"),
@@ -58,7 +60,7 @@ class ConsumerState:
         found += [each for each in waiting if each.cause == "held_for_closed_client"]
         found += self._unmatched()
         latest = {each.cause: each for each in self.history}
-        found += [latest[cause] for cause in _NOTEWORTHY if cause in latest]
+        found += [latest[cause] for cause in _NOTEWORTHY if cause in latest] + self._missed()
         found += idle + [each for each in waiting if each.cause != "held_for_closed_client"] + self._shared()
         if not has_work and not consumer.pending:
             said = (
@@ -219,7 +221,32 @@ class ConsumerState:
             f"Not delivered: the filter of consumer {self._name} ({self._filters()}) matches none of the stream's "
             f"{counted(len(store), 'message')}. Their subjects are {subjects}."
         )
+        transform = self._stream.config.subject_transform
+        if transform is not None and transform.dest:
+            said += (
+                f" The stream's `subject_transform` changes {code(transform.src or '>')} to {code(transform.dest)} "
+                "before a message is stored."
+            )
+            return [Decision("filtered", said, "STR-TRF-001", "Filter on the transformed subject.")]
         return [Decision("filtered", said, "CON-POS-009", "Change the filter, or publish on a matching subject.")]
+
+    def _missed(self) -> list[Decision]:
+        """Describe the latest matching message that the stream dropped before the consumer could deliver it."""
+        consumer, store = self._consumer, self._stream.store
+        past = self._recorder.record.of_stream(self._account, self._stream.config.name)
+        delivered = {each.seqs[0].start for each in self.history if each.cause == "delivered"}
+        created = max((each.serial for each in self.history if each.cause in _CREATED), default=0)
+        start = 0 if self._config.deliver_policy is DeliverPolicy.ALL else created
+        for offer in reversed(past):
+            if offer.cause not in ("stored", "no_interest") or offer.serial < start:
+                continue
+            seq = offer.seqs[0].start
+            if seq in delivered or not consumer.wants(offer.subject.encode()) or store.get(seq) is not None:
+                continue
+            ends = [each for each in past if each.is_removal and each.concerns(seq)]
+            said = f"Consumer {self._name} never delivered message {seq}. "
+            return [replace(each, text=said + each.text) for each in ends[:1]]
+        return []
 
     def _shared(self) -> list[Decision]:
         clients = {each.connection: each.client for each in self.history if each.cause == "delivered" and each.client}

@@ -2,32 +2,28 @@
 
 from __future__ import annotations
 
+import json
+from dataclasses import replace
 from typing import Final
 
 from refjs.explain.about_consumers import ConsumerState
-from refjs.explain.phrases import code, counted, span, text
+from refjs.explain.phrases import code, counted, listed, span, text
 from refjs.explain.record import Decision
 from refjs.explain.recorder import Recorder
 from refjs.explain.servers import StreamView
+from refjs.stream.search import next_matching
 from refjs.types.config import Retention
+from refjs.types.records import SourceInfo
 from refjs.types.units import Seq
 
 _CONSUMERS_MAX: Final = 20
 """The number of consumers whose view of a message is explained, unless the question names a consumer."""
-_CREATED: Final = ("file_stream_created", "memory_stream_created")
 _LOSSES: Final = ("fault", "rejected", "duplicate", "no_interest", "request_failed", "short_duration")
-
-
-def history_of(recorder: Recorder, account: str, stream: str) -> list[Decision]:
-    """Return the decisions about a stream, without those about an earlier stream that had the same name."""
-    found = recorder.record.select(lambda each: each.stream == stream and each.account == account)
-    start = max((index for index, each in enumerate(found) if each.cause in _CREATED), default=0)
-    return found[start:]
 
 
 def missing_stream(recorder: Recorder, account: str, stream: str) -> list[Decision]:
     """Return why a stream does not exist, or an empty list if the record has never seen the stream."""
-    past = history_of(recorder, account, stream)
+    past = recorder.record.of_stream(account, stream)
     latest = {each.cause: each for each in past}
     if "stream_deleted" in latest:
         return [latest["stream_deleted"]]
@@ -36,24 +32,60 @@ def missing_stream(recorder: Recorder, account: str, stream: str) -> list[Decisi
     if created is not None and restarts and restarts[-1].serial > created.serial:
         said = f"Stream {code(stream)} had memory storage, so it was lost when the server restarted."
         return [Decision("lost_in_restart", said, "STR-SEQ-004", "Use file storage.", restarts[-1].at)]
+    if "file_stream_created" in latest:
+        lost = _power_failure(recorder, latest["file_stream_created"], f"Stream {code(stream)}")
+        if lost:
+            return lost
     return [latest[cause] for cause in ("request_failed", "not_found") if cause in latest]
+
+
+def _power_failure(recorder: Recorder, write: Decision, what: str) -> list[Decision]:
+    """Blame the first power failure after ``write``, if there was one, for the loss of ``what``."""
+    failures = recorder.record.select(lambda each: each.cause == "power_failure" and each.serial > write.serial)
+    return [replace(each, text=f"{what} was lost. {each.text}") for each in failures[:1]]
 
 
 def about_stream(recorder: Recorder, account: str, view: StreamView) -> list[Decision]:
     """Return a stream's outage, its latest rejection and removal of each kind, and why it keeps its messages."""
     found = recorder.servers.outage(view)
-    latest = {each.cause: each for each in history_of(recorder, account, view.config.name)}
+    latest = {each.cause: each for each in recorder.record.of_stream(account, view.config.name)}
     losses = [each for cause, each in latest.items() if cause in _LOSSES or cause.startswith("removed_")]
     found += sorted(losses, key=lambda each: -each.serial)
     if view.host is None:
         return found
     info = view.host.info()
-    for origin in [each for each in (info.mirror, *info.sources) if each is not None and each.error]:
-        said = f"Stream {code(view.config.name)} cannot copy from {code(origin.source.name)}: {text(origin.error)}"
-        found.insert(
-            0, Decision("origin_unavailable", said, "STR-MIR-006", "Create the origin stream, or correct its name.")
-        )
+    origins = [each for each in (info.mirror, *info.sources) if each is not None]
+    found[:0] = [each for origin in origins for each in _not_copied(recorder, account, view, origin)]
+    if not info.state.last_seq:
+        inputs = [f"publishes on {code(each)}" for each in view.config.subjects]
+        inputs += [f"copies from stream {code(each.source.name)}" for each in origins]
+        said = f"Stream {code(view.config.name)} has never stored a message. It accepts {listed(inputs)}."
+        change = "Explain the subject of a publish to see where it went."
+        return [*found, Decision("never_stored", said, "STR-PUB-001", change)]
     return [*found, _retention(view, f"holds {counted(info.state.messages, 'message')}")]
+
+
+def _not_copied(recorder: Recorder, account: str, view: StreamView, origin: SourceInfo) -> list[Decision]:
+    """Return why a mirror or a source copies nothing from ``origin``, or an empty list if nothing prevents it."""
+    source, name = origin.source, code(view.config.name)
+    if origin.error:
+        error = json.loads(origin.error)
+        said = f"Stream {name} cannot copy from {code(source.name)}: {text(error.get('description', origin.error))}."
+        return [Decision("origin_unavailable", said, "STR-MIR-006", "Create the origin stream, or correct its name.")]
+    other = None if source.external else recorder.servers.stream(account, source.name)
+    if other is None or other.host is None or origin.seq:
+        return []
+    store = other.host.replica.stream.store
+    patterns = [each.src for each in source.subject_transforms] or [source.filter_subject]
+    filters = [each.encode() or b">" for each in patterns]
+    if not len(store) or next_matching(store, filters, 0) is not None:
+        return []
+    said = (
+        f"Stream {name} copies nothing from {code(source.name)}, because its filter ({listed(map(code, filters))}) "
+        f"matches none of the subjects there ({listed(map(code, store.subjects.values))})."
+    )
+    change = "Correct the `filter_subject`, or the `src` of the subject transforms, which is also a filter."
+    return [Decision("origin_filtered", said, "STR-SRC-001", change)]
 
 
 def _retention(view: StreamView, holds: str) -> Decision:
@@ -93,14 +125,17 @@ def about_message(recorder: Recorder, account: str, view: StreamView, seq: Seq, 
             )
         kept = _retention(view, f"holds message {seq} on {code(message.subject)}")
         return [kept, *found] if all(each.cause in ("acked", "delivered") for each in found) else [*found, kept]
+    past = [each for each in recorder.record.of_stream(account, view.config.name) if each.concerns(seq)]
+    stored = [each for each in past if each.cause == "stored"]
+    if stored and seq > store.last_seq and (lost := _power_failure(recorder, stored[-1], f"Message {seq}")):
+        return [*found, *lost]
     if seq > store.last_seq:
         said = f"Stream {name} has no message {seq} yet. Its last sequence is {store.last_seq}."
         return [
             *found,
             Decision("not_published", said, "STR-PUB-001", "Explain the subject to see where a publish went."),
         ]
-    past = [each for each in history_of(recorder, account, view.config.name) if each.concerns(seq)]
-    ends = [each for each in past if each.cause.startswith("removed_") or each.cause == "no_interest"]
+    ends = [each for each in past if each.is_removal]
     notes = {each.cause: each for each in past if each.cause in ("terminated", "late_ack", "acked_by_later_ack")}
     said = f"Stream {name} no longer holds message {seq}, and the record does not reach back to its removal."
     return [*found, *(ends[:1] or [Decision("forgotten", said)]), *notes.values()]
@@ -128,4 +163,8 @@ def about_msg_id(recorder: Recorder, account: str, past: list[Decision], consume
         )
     if view is None:
         return [*missing_stream(recorder, account, last.stream), last]
-    return [*found, *about_message(recorder, account, view, last.seqs[0].start, consumer), last]
+    seq, history = last.seqs[0].start, recorder.record.of_stream(account, last.stream)
+    is_reused = any(each.cause == "stored" and each.concerns(seq) and each.serial > last.serial for each in history)
+    if is_reused and (lost := _power_failure(recorder, last, f"The message with the ID `{last.msg_id}`")):
+        return [*lost, last]
+    return [*found, *about_message(recorder, account, view, seq, consumer), last]

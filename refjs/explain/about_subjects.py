@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
 from typing import Final
 
+from refjs.explain.about_streams import about_message, missing_stream
 from refjs.explain.phrases import code, listed, text
 from refjs.explain.record import Decision, Publication
 from refjs.explain.recorder import Recorder
 from refjs.explain.servers import StreamView
 from refjs.subject.grammar import collides, matches
 
+_OTHER_ACCOUNT: Final = "PRO-ACC-002"
 _REFUSALS: Final = (
     *("fault", "protocol_error", "rejected", "duplicate", "no_interest", "request_failed", "not_found", "header_case"),
     *("no_reply_subject", "pull_without_consumer", "api_without_responder", "wildcard_publish"),
@@ -20,21 +23,32 @@ def about_subject(recorder: Recorder, account: str, subject: bytes, past: list[D
     """Explain ``subject``. ``past`` lists the recorded decisions about the subject."""
     servers, name = recorder.servers, code(subject)
     last = recorder.record.publications.get((account, text(subject)))
-    since = [each for each in past if last is None or each.serial > last.serial]
+    if servers.has_lost_jetstream() and any(each.cause == "stored" for each in past):
+        return []
+    faults = [each for each in past if each.cause == "fault"][-1:]
+    # A fault rule is recorded just before the publish that it hits.
+    since = [each for each in past if last is None or each.serial + (each.cause == "fault") > last.serial]
     streams = servers.capturing(account, subject)
     subscribers = [each[1] for each in servers.subscriptions() if each[0] == account and matches(each[2], subject)]
-    found = [each for view in streams for each in servers.outage(view)]
+    outages = [each for view in streams for each in servers.outage(view)]
+    found = list(outages)
     found += {each.cause: each for each in past if each.cause == "reused_sid"}.values()
     found += {each.cause: each for each in since if each.cause in _REFUSALS}.values()
-    if last is None:
+    misses = [] if streams or subscribers else _near_misses(recorder, account, subject)
+    found += [each for each in misses if each.rule == _OTHER_ACCOUNT and last is not None and not last.had_receiver]
+    losses, whereabouts = _stored(recorder, account, past, [each.config.name for each in streams])
+    if last is None and not faults and not whereabouts:
         said = f"The record holds no publish on {name} in account {code(account)}."
         found.append(Decision("not_published", said, "PRO-DLV-001", "Check the subject, and flush the publisher."))
-    elif not subject.startswith(b"$JS.API."):
-        found += _routed(subject, last, streams, subscribers)
-    found += [each for each in since if each.cause == "stored"][-1:]
-    if not streams and not subscribers:
-        found += _near_misses(recorder, account, subject)
-    elif last is None:
+    elif last is not None:
+        found += _lost_reply(recorder, account, subject, last) + losses
+        answer = recorder.record.publications.get((account, last.reply))
+        if not subject.startswith(b"$JS.API.") and (last.had_receiver or not outages):
+            found += _routed(subject, last, streams, subscribers, is_answered=answer is not None)
+        if answer is not None and answer.had_receiver:
+            found.append(Decision("replied", f"`{answer.client}` replied to the request.", "PRO-DLV-001", at=answer.at))
+    found += losses + whereabouts + misses + faults
+    if last is None and (streams or subscribers):
         receivers = [f"stream {code(each.config.name)}" for each in streams] + [f"`{each}`" for each in subscribers]
         found.append(Decision("receivers", f"A publish on {name} would reach {listed(receivers)}.", "PRO-DLV-001"))
     if not found and last is not None:
@@ -42,26 +56,77 @@ def about_subject(recorder: Recorder, account: str, subject: bytes, past: list[D
     return found
 
 
-def _routed(subject: bytes, last: Publication, streams: list[StreamView], subscribers: list[str]) -> list[Decision]:
+def _stored(
+    recorder: Recorder, account: str, past: list[Decision], capturing: list[str]
+) -> tuple[list[Decision], list[Decision]]:
+    """Describe the last stored message in ``past``. Return the surprising decisions first, and then the others."""
+    stored = [each for each in past if each.cause == "stored"]
+    if not stored:
+        return [], []
+    last = ([each for each in stored if each.stream in capturing] or stored)[-1]
+    view, seq = recorder.servers.stream(account, last.stream), last.seqs[0].start
+    history = recorder.record.of_stream(account, last.stream)
+    if view is None or view.host is None or last.serial < history[0].serial:
+        return missing_stream(recorder, account, last.stream) if view is None else [], [last]
+    fate = about_message(recorder, account, view, seq, "")
+    losses = [each for each in fate if each.is_removal or each.cause == "power_failure"]
+    losses = [each for each in losses if each.cause != "removed_by_consumed"]
+    earlier = [each for each in stored if each.stream == last.stream and each.serial < last.serial][-1:]
+    if earlier and earlier[0].has_ttl and not last.has_ttl and not losses:
+        said = (
+            f"Message {seq} on `{last.subject}` has no `Nats-TTL` header, so it has no TTL of its own. "
+            "A message does not inherit the TTL of an earlier message on its subject."
+        )
+        losses.append(Decision("no_ttl", said, "STR-TTL-001", "Send the header with every update.", last.at))
+    replaced = [each for each in history if earlier and each.is_removal and each.concerns(earlier[0].seqs[0].start)]
+    return losses, [last, *fate, *replaced[:1]]
+
+
+def _lost_reply(recorder: Recorder, account: str, subject: bytes, last: Publication) -> list[Decision]:
+    """Return why the reply to the request ``last`` could not reach the requester."""
+    if not last.reply:
+        return []
+    reply, answer = last.reply.encode(), recorder.record.publications.get((account, last.reply))
+
+    def blocks(each: Decision) -> bool:
+        if each.cause not in ("protocol_error", "fault") or each.account != account:
+            return False
+        if each.subject == last.reply and each.serial > last.serial:
+            return True
+        is_denied = each.rule == "PRO-PRM-003" and each.client == last.client
+        return is_denied and matches(each.subject.encode(), reply)
+
+    lead = f"The reply to the request on {code(subject)} could not reach `{last.client}`. "
+    found = [replace(each, text=lead + each.text) for each in recorder.record.select(blocks)[-1:]]
+    if answer is not None and not answer.had_receiver:
+        said = f"`{answer.client}` replied on `{last.reply}`, but no client subscribed to that subject at the time."
+        change = "Subscribe to the reply subject before the request, and wait longer for the reply."
+        found.append(Decision("reply_unheard", said, "PRO-DLV-001", change, answer.at))
+    return found
+
+
+def _routed(
+    subject: bytes, last: Publication, streams: list[StreamView], subscribers: list[str], *, is_answered: bool
+) -> list[Decision]:
     name, receivers, found = code(subject), listed(f"`{each}`" for each in last.receivers), []
     if not last.had_receiver and not last.hid_echo:
-        result = "The request had no responders" if last.is_request else "The message was dropped"
+        result = "The request had no responders" if last.reply else "The message was dropped"
         said = f"{result}: no stream and no subscriber matched {name} when `{last.client}` published it."
         if streams or subscribers:
             said += " One matches now, but core NATS keeps no message for later."
         change = "Create the stream, or subscribe and flush, before publishing."
-        return [Decision("no_receiver", said, "PRO-DLV-008" if last.is_request else "PRO-DLV-001", change, last.at)]
+        return [Decision("no_receiver", said, "PRO-DLV-008" if last.reply else "PRO-DLV-001", change, last.at)]
     if last.hid_echo:
         said = f"`{last.client}` did not receive its own message on {name}, because it turned `echo` off."
         found.append(Decision("no_echo", said, "PRO-DLV-003", "Turn `echo` on, or use a second connection."))
-    if last.is_request and not streams and last.receivers:
+    if last.reply and not streams and last.receivers and not is_answered:
         said = (
             f"No stream captures {name}, so no publish ack is sent. The request went to {receivers}. "
             "A subscriber counts as a responder, so the requester times out if the subscriber does not reply."
         )
         change = "Add the subject to a stream, or make the subscriber reply."
         found.append(Decision("subscriber_counts_as_responder", said, "PRO-DLV-008", change))
-    for view in streams if last.is_request else ():
+    for view in streams if last.reply else ():
         stream = code(view.config.name)
         if view.config.no_ack:
             said = f"Stream {stream} has `no_ack`, so it stores a message on {name} without sending a publish ack."
@@ -73,6 +138,7 @@ def _routed(subject: bytes, last: Publication, streams: list[StreamView], subscr
             )
             change = "Keep request subjects out of the stream's subjects, or set `no_ack` on the stream."
             found.append(Decision("stream_answers_first", said, "STR-PUB-001", change))
+    found += _transformed(subject, streams)
     if last.receivers:
         said = f"The last message on {name}, from `{last.client}`, was delivered to {receivers}."
         if others := [each for each in subscribers if each not in last.receivers]:
@@ -92,6 +158,16 @@ def _routed(subject: bytes, last: Publication, streams: list[StreamView], subscr
     return found
 
 
+def _transformed(subject: bytes, streams: list[StreamView]) -> list[Decision]:
+    name, found = code(subject), []
+    for view in streams:
+        transform = view.config.subject_transform
+        if transform is not None and transform.dest and matches(transform.src.encode() or b">", subject):
+            said = f"Stream {code(view.config.name)} stores {name} as {code(transform.dest)} (`subject_transform`)."
+            found.append(Decision("transformed", said, "STR-TRF-001", "Filter on the transformed subject."))
+    return found
+
+
 def _near_misses(recorder: Recorder, account: str, subject: bytes) -> list[Decision]:
     """Return the streams and subscriptions that almost match ``subject``."""
     servers, found = recorder.servers, []
@@ -104,7 +180,8 @@ def _near_misses(recorder: Recorder, account: str, subject: bytes) -> list[Decis
         if owner != account:
             if not matches(pattern, subject):
                 continue
-            why, rule, change = f"it is in account {code(owner)}", "PRO-ACC-002", "Export and import the subject."
+            why, rule, change = f"it is in account {code(owner)}", _OTHER_ACCOUNT, "Export and import the subject."
+            why += f", and the subject is in account {code(account)}"
         elif matches(pattern.lower(), subject.lower()):
             why = "subjects are case-sensitive"
         elif pattern.endswith(b".>") and matches(pattern[:-2], subject):

@@ -7,12 +7,14 @@ from dataclasses import dataclass, replace
 from typing import Final, final
 
 from refjs.account.config import GLOBAL
+from refjs.engine.connection import Connection
 from refjs.explain import about_streams
 from refjs.explain.about_consumers import ConsumerState
 from refjs.explain.about_subjects import about_subject
 from refjs.explain.phrases import client_of, code, counted, listed, text
 from refjs.explain.record import Decision
 from refjs.explain.recorder import Recorder
+from refjs.subject.grammar import has_wildcards, matches
 from refjs.types.time_text import format_time
 
 HISTORY_MAX: Final = 50
@@ -79,25 +81,40 @@ def explain(recorder: Recorder, question: Question) -> Explanation:
         )
     if question.seq < 0:
         raise QuestionError("A message's sequence must be 1 or higher.")
-    if question.connection:
+    if recorder.servers.has_lost_jetstream() and (others or not recorder.servers.running):
+        reasons, history = list[Decision](), list[Decision]()
+    elif question.connection:
         reasons, history = _connection(recorder, question.connection)
     elif question.subject:
-        subject = text(question.subject)
-        account = question.account or _publisher_account(recorder, subject)
-        history = recorder.record.select(lambda each: each.subject == subject and each.account == account)
-        reasons = about_subject(recorder, account, question.subject.encode(errors="replace"), history)
+        reasons, history = _subject(recorder, question)
     elif question.msg_id:
         reasons, history = _msg_id(recorder, question)
     else:
         reasons, history = _in_stream(recorder, question, *_locate(recorder, question))
-    now = recorder.servers.now()
+    now, reasons = recorder.servers.now(), [*recorder.servers.total_outage(), *reasons]
     distinct = {each.text: each if each.at else replace(each, at=now) for each in reasons}
     return Explanation(list(distinct.values()), history[-HISTORY_MAX:], not recorder.record.has_forgotten())
 
 
-def _publisher_account(recorder: Recorder, subject: str) -> str:
-    """Return the account of the most recent publish on ``subject``, or the default account."""
-    return next((account for account, each in reversed(recorder.record.publications) if each == subject), GLOBAL)
+def _subject(recorder: Recorder, question: Question) -> tuple[list[Decision], list[Decision]]:
+    subject, raw = text(question.subject), question.subject.encode(errors="replace")
+    past = recorder.record.select(lambda each: each.subject == subject)
+    if not past and has_wildcards(raw):
+        raise QuestionError(f"{code(raw)} has a wildcard; name the exact subject of a message.")
+    account = question.account or _likely_account(recorder, raw, past)
+    history = [each for each in past if each.account == account]
+    return about_subject(recorder, account, raw, history), history
+
+
+def _likely_account(recorder: Recorder, subject: bytes, past: list[Decision]) -> str:
+    """Return the account that last published on ``subject``, or else one that listens on it or has a client."""
+    servers, shown = recorder.servers, text(subject)
+    accounts = [account for account, each in reversed(recorder.record.publications) if each == shown]
+    accounts += [each.account for each in past[-1:]]
+    accounts += [each for each in servers.accounts() if servers.capturing(each, subject)]
+    accounts += [account for account, _, pattern, _ in servers.subscriptions() if matches(pattern, subject)]
+    accounts += [each.account.name for each in servers.connections().values()]
+    return accounts[0] if accounts else GLOBAL
 
 
 def _known(what: str, names: Iterable[str]) -> str:
@@ -133,7 +150,7 @@ def _locate(recorder: Recorder, question: Question) -> tuple[str, str]:
 def _in_stream(
     recorder: Recorder, question: Question, account: str, stream: str
 ) -> tuple[list[Decision], list[Decision]]:
-    history = about_streams.history_of(recorder, account, stream)
+    history = recorder.record.of_stream(account, stream)
     if question.seq:
         history = [each for each in history if each.concerns(question.seq) and each.cause != "started_later"]
     if question.consumer:
@@ -156,10 +173,11 @@ def _in_stream(
 
 def _missing_consumer(recorder: Recorder, account: str, stream: str, name: str) -> list[Decision]:
     past = recorder.record.select(lambda each: (each.consumer, each.stream, each.account) == (name, stream, account))
-    causes = ("deleted_for_inactivity", "consumer_deleted", "request_failed")
+    causes = ("deleted_for_inactivity", "ordered_consumer_ended", "consumer_deleted", "request_failed")
     ends = [each for each in past if each.cause in causes]
     if ends:
-        return ends[-1:]
+        faults = [each for each in past if each.cause == "fault"][-1:]
+        return [*faults, ends[-1]] if ends[-1].cause == "ordered_consumer_ended" else [ends[-1], *faults]
     if any(each.cause in ("consumer_created", "started_later") for each in past):
         said = f"Consumer {code(name)} was lost together with an earlier stream named {code(stream)}, or in a restart."
         return [Decision("consumer_lost", said, "CON-CFG-024", "Create the consumer again, without `mem_storage`.")]
@@ -182,12 +200,16 @@ def _msg_id(recorder: Recorder, question: Question) -> tuple[list[Decision], lis
 
 
 def _connection(recorder: Recorder, name: str) -> tuple[list[Decision], list[Decision]]:
+    shown = text(name)
+
     def fits(client: str, number: int) -> bool:
-        return text(name) in (client, str(number), f"cid:{number}")
+        return shown in (client, str(number), f"cid:{number}")
 
     connections = recorder.servers.connections()
     open_now = [each for each in connections.values() if fits(client_of(each), each.id)]
-    past = recorder.record.select(lambda each: each.connection is not None and fits(each.client, each.connection[1]))
+    past = recorder.record.select(
+        lambda each: fits(each.client, each.connection[1]) if each.connection else each.client == shown
+    )
     if not open_now and not past:
         raise QuestionError(
             f"No client is named {code(name)}; {_known('clients', map(client_of, connections.values()))}."
@@ -196,6 +218,7 @@ def _connection(recorder: Recorder, name: str) -> tuple[list[Decision], list[Dec
     latest = {each.cause: each for each in past if each.cause not in routine}
     reasons = sorted(latest.values(), key=lambda each: (not each.change, -each.serial))
     for each in open_now:
+        reasons += _queue_groups(recorder, each)
         subjects = listed(code(subscription.subject) for subscription in each.subs.values()) or "nothing"
         said = (
             f"`{client_of(each)}` is connected to account {code(each.account.name)} and subscribes to {subjects}. "
@@ -203,3 +226,21 @@ def _connection(recorder: Recorder, name: str) -> tuple[list[Decision], list[Dec
         )
         reasons.append(Decision("connected", said, "PRO-CON-001"))
     return reasons or past[-1:], past
+
+
+def _queue_groups(recorder: Recorder, connection: Connection) -> list[Decision]:
+    """Return the queue groups in which a client shares its messages with other subscriptions."""
+    groups: dict[tuple[bytes, bytes], list[str]] = {}
+    for account, client, subject, queue in recorder.servers.subscriptions():
+        if queue and account == connection.account.name:
+            groups.setdefault((subject, queue), []).append(f"`{client}`")
+    found = []
+    for each in connection.subs.values():
+        if len(members := groups.get((each.subject, each.queue), [])) > 1:
+            said = (
+                f"`{client_of(connection)}` receives only some messages on {code(each.subject)}. Each message goes to "
+                f"one of the {len(members)} members of the queue group {code(each.queue)} ({listed(members)})."
+            )
+            change = "To receive every message, subscribe without a queue group, or in a different one."
+            found.append(Decision("queue_group", said, "PRO-DLV-002", change))
+    return found[:5]

@@ -121,9 +121,10 @@ class ClientLog:
         if message.reply:
             request = _Request(subject, text(headers.get(block, b"Nats-Msg-Id") or b"") if block else "")
             remember(self._requests, (connection.id, message.reply), request, _REQUESTS_MAX)
+            self._record.publications.pop((account.name, text(message.reply)), None)  # It answered an earlier request.
         hid_echo = not connection.options.echo and any(each.client is connection for each in account.receivers(subject))
         self._publication = Publication(
-            self._engine.now, self._record.serial, client_of(connection), bool(message.reply), hid_echo
+            self._engine.now, self._record.serial, client_of(connection), text(message.reply), hid_echo
         )
         remember(self._record.publications, (account.name, text(subject)), self._publication, SUBJECTS_MAX)
         for mistake in _publish_mistakes(message):

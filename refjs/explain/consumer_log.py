@@ -101,6 +101,14 @@ def misconfigurations(consumer: Consumer, stream: StreamConfig) -> list[Decision
 def inactivity(consumer: Consumer, now: Nanos) -> Decision:
     """Return the decision to delete a consumer because of its ``inactive_threshold``."""
     config = consumer.config
+    if config.ack_policy is AckPolicy.NONE and config.mem_storage and not config.durable_name:
+        said = (
+            f"Consumer {code(consumer.name)} was deleted {span(config.inactive_threshold)} after its client stopped "
+            "using it. It had the settings of an ordered consumer. Client libraries replace such a consumer after a "
+            "lost message, a missed heartbeat or a reconnect."
+        )
+        change = "Use a durable consumer if its name and its position must last."
+        return Decision("ordered_consumer_ended", said, "CON-INA-001", change, now)
     missing = "a subscriber" if config.deliver_subject else "a pull request or an ack"
     said = f"Consumer {code(consumer.name)} was deleted after {span(config.inactive_threshold)} without {missing}."
     if not config.durable_name:

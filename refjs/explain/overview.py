@@ -18,7 +18,9 @@ if TYPE_CHECKING:
 LISTED_MAX: Final = 200
 """The number of streams, of consumers per stream and of connections that an overview lists."""
 MESSAGES_MAX: Final = 25
-_UNREMARKABLE: Final = frozenset({"retained", "caught_up", "delivering", "shared", "removed_by_consumed"})
+_UNREMARKABLE: Final = frozenset(
+    {"retained", "caught_up", "delivering", "shared", "removed_by_consumed", "removed_by_rollup", "never_stored"}
+)
 _PROBLEMS_MAX: Final = 12
 
 

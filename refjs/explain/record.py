@@ -22,6 +22,7 @@ RARE_MAX: Final = 10_000
 WARNINGS_MAX: Final = 1_000
 SUBJECTS_MAX: Final = 10_000
 """The number of subjects for which the most recent publish is kept."""
+_CREATED: Final = ("file_stream_created", "memory_stream_created")
 
 ClientKey: TypeAlias = tuple[int, int]
 """The identity of a connection: the number of its server's start, and its connection ID."""
@@ -49,11 +50,18 @@ class Decision:
     seqs: tuple[range, ...] = ()
     subject: str = ""
     msg_id: str = ""
+    has_ttl: bool = False
+    """Whether a stored message has a ``Nats-TTL`` header."""
     client: str = ""
     connection: ClientKey | None = None
     count: int = 1
     """The number of times that a client made the same mistake. ``at`` is the time of the most recent occurrence."""
     serial: int = 0
+
+    @property
+    def is_removal(self) -> bool:
+        """Whether the decision removed the messages at ``seqs``, or acknowledged them without storing them."""
+        return self.cause.startswith("removed_") or self.cause == "no_interest"
 
     def concerns(self, seq: Seq) -> bool:
         """Return whether the decision is about the message at ``seq``."""
@@ -107,7 +115,8 @@ class Publication:
     at: Nanos
     serial: int
     client: str
-    is_request: bool
+    reply: str
+    """The reply subject, or an empty string if the message was not a request."""
     hid_echo: bool
     """Whether the publisher subscribed to the subject itself but had turned ``echo`` off."""
     had_receiver: bool = True
@@ -156,6 +165,12 @@ class Record:
     def select(self, wanted: Callable[[Decision], bool]) -> list[Decision]:
         """Return the decisions for which ``wanted`` is true, oldest first."""
         return list(merge(filter(wanted, self.routine), filter(wanted, self.rare), key=lambda each: each.serial))
+
+    def of_stream(self, account: str, stream: str) -> list[Decision]:
+        """Return the decisions about a stream, without those about an earlier stream that had the same name."""
+        found = self.select(lambda each: each.stream == stream and each.account == account)
+        start = max((index for index, each in enumerate(found) if each.cause in _CREATED), default=0)
+        return found[start:]
 
     def has_forgotten(self) -> bool:
         """Return whether the record has dropped any decision."""

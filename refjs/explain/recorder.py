@@ -10,7 +10,7 @@ from refjs.consumer.consumer import Consumer
 from refjs.engine.connection import Connection
 from refjs.engine.observer import Change
 from refjs.explain.client_log import ClientLog
-from refjs.explain.phrases import code
+from refjs.explain.phrases import code, listed
 from refjs.explain.record import Decision, Record
 from refjs.explain.servers import Servers
 from refjs.explain.stream_log import StreamLog
@@ -44,6 +44,12 @@ class Recorder:
     def detach(self, name: str) -> None:
         """Stop reading the state of the server ``name``, because it has stopped. Its record is kept."""
         self.servers.running.pop(name, None)
+
+    def power_failed(self, names: list[str]) -> None:
+        """Record that the servers ``names`` have lost everything that they wrote after their last fsync."""
+        said = f"A power failure of {listed(map(code, names))} discarded all data written since the last fsync."
+        change = "Set `sync_always`, or keep replicas on servers that do not fail together."
+        self.record.add(Decision("power_failure", said, "STR-SEQ-004", change, self.servers.now()))
 
     def warnings(self) -> list[Decision]:
         """Return the mistakes that clients have made, with the most recent one last."""

@@ -34,6 +34,8 @@ class Servers:
         self.now = clock
         self.running: dict[str, tuple[int, Broker]] = {}
         """Each server's broker, with the number that identifies this start of the server."""
+        self.faults: dict[str, Decision] = {}
+        """The injected fault that currently stops or isolates a server, by the server's name."""
 
     def brokers(self) -> list[Broker]:
         """Return the brokers of the running servers."""
@@ -85,8 +87,28 @@ class Servers:
 
     def outage(self, view: StreamView) -> list[Decision]:
         """Return why a stream cannot commit changes, or an empty list if nothing prevents it."""
+        found = self._unavailability(view)
+        if found:
+            return found + [self.faults[each] for each in view.assignment.peers if each in self.faults]
+        engine = None if view.host is None else view.host.engine
+        holders = [name for name, (_, broker) in self.running.items() if broker.engine is engine]
+        return [self.faults[each] for each in holders if each in self.faults]
+
+    def total_outage(self) -> list[Decision]:
+        """Return the injected faults if they affect every server, or else an empty list."""
+        return list(self.faults.values()) if self.running.keys() <= self.faults.keys() else []
+
+    def has_lost_jetstream(self) -> bool:
+        """Return whether injected faults have stopped JetStream on every server."""
+        return bool(self.total_outage()) and all(each.jetstream and each.jetstream.fault for each in self.brokers())
+
+    def _unavailability(self, view: StreamView) -> list[Decision]:
         name, peers = code(view.config.name), view.assignment.peers
         faults = [each.jetstream.fault for each in self.brokers() if each.jetstream and each.jetstream.fault]
+        if view.host is None and all(each in self.faults for each in peers):
+            text = f"Stream {name} is unavailable. Every server that holds it is down ({listed(map(code, peers))})."
+            change = "Restart a server. A stream needs three replicas to survive the failure of a server."
+            return [Decision("replicas_down", text, "CLU-RD-004", change)]
         if view.host is None:
             text = f"Stream {name} is on {listed(map(code, peers))}, and no server that answers here holds a replica."
             return [Decision("stream_elsewhere", text, "CLU-RD-004", "Start one of those servers, or ask it directly.")]

@@ -115,6 +115,7 @@ def _published(log: consumer_log.Writer, message: Publish | None, outcome: Group
         seq = outcome.message.seq
         said = f"Stream {stream} stored a message on `{subject}` as sequence {seq}."
         decision = Decision("stored", said, "STR-PUB-001", seqs=only(seq))
+        decision.has_ttl = bool(block and headers.get(block, b"Nats-TTL"))
     elif isinstance(outcome, Duplicate):
         said = (
             f"Not stored: the ID `{msg_id}` makes this publish a duplicate of message {outcome.seq}. Stream {stream} "
@@ -174,7 +175,8 @@ def _removed(log: consumer_log.Writer) -> None:
                 sum(map(len, part)),
             )
             what = f"Message {first} was" if count == 1 else f"Messages from {first} to {last} were"
-            decision = Decision(f"removed_by_{cause}", f"{what} removed {why}.", rule, remedy, seqs=part)
+            said = f"{what} removed from stream {code(change.assignment.name)} {why}."
+            decision = Decision(f"removed_by_{cause}", said, rule, remedy, seqs=part)
             log.add(decision, is_routine=cause in _ROUTINE)
 
 
@@ -203,10 +205,13 @@ def _reason(change: Change, message: StoredMessage | None) -> _Reason:
         why += f", because the stream has `{config.retention.value}` retention"
         return "consumed", why, "STR-RET-001" if is_queue else "STR-RET-005", "Use `limits` retention to keep messages."
     if isinstance(entry, Expire) and message is not None:
+        silence = ""
+        if config.name.startswith("KV_") and not config.subject_delete_marker_ttl:
+            silence = ". Watchers get no update, because the bucket has no `subject_delete_marker_ttl`"
         if 0 < config.max_age <= entry.timestamp - message.ts:
-            why = f"by `max_age` ({span(config.max_age)}), which applies even to unacknowledged messages"
+            why = f"by `max_age` ({span(config.max_age)}), which applies even to unacknowledged messages{silence}"
             return "max_age", why, "STR-LIM-010", "Raise `max_age`, or set it to 0."
-        return "ttl", "by the `Nats-TTL` header", "STR-TTL-001", "Publish with a longer TTL."
+        return "ttl", f"by the `Nats-TTL` header{silence}", "STR-TTL-001", "Publish with a longer TTL."
     if isinstance(entry, Fire | Publish | Publishes | PublishBatch | Copied) and message is not None:
         return _displaced(change, message)
     return "update", "because an update lowered a limit or changed the retention policy", "STR-UPD-007", ""

@@ -68,7 +68,7 @@ def test_the_keyboard_leads_to_an_explanation(server: Control, chromium: Browser
     press(chromium, "ORDERS")
     expect(chromium, "messages", MARKUP)
     press(chromium, "1")
-    expect(chromium, "answer", "Message 1 was removed by max_msgs (5)")
+    expect(chromium, "answer", "Message 1 was removed from stream ORDERS by max_msgs (5)")
     press(chromium, "billing")
     expect(chromium, "answer", f"The oldest unacknowledged message is 2, delivered 0 s ago to billing {MARKUP}.")
     expect(chromium, "warnings", "header names are case-sensitive")

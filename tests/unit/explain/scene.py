@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 from typing import Any
 
+from refjs.engine.options import BrokerOptions
 from refjs.explain import Decision, Question, Recorder, explain
 from refjs.testing.virtual import VirtualServer
 from refjs.wire import client as wire
@@ -59,8 +60,8 @@ class App:
 class Scene:
     """A server with a recorder, and its first client, which is named ``app``."""
 
-    def __init__(self) -> None:
-        self.server = VirtualServer()
+    def __init__(self, options: BrokerOptions | None = None) -> None:
+        self.server = VirtualServer(options)
         self.recorder = Recorder(lambda: self.server.now)
         self.recorder.attach(self.server.broker)
         self.app = self.connect("app")
