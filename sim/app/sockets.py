@@ -69,11 +69,13 @@ class SimulatedTransport(asyncio.Transport):
     # -- from the client library --------------------------------------------------------------------------------
 
     def write(self, data: bytes | bytearray | memoryview[Any]) -> None:
+        """Send data to the server."""
         if not self._is_closing and data:
             self._traffic.sent(bytes(data))
             self._world.at(self._loop.now, partial(self.line.send, bytes(data)))
 
     def close(self) -> None:
+        """Close the connection after the data that was already written."""
         if not self._is_closing:
             self._is_closing = True
             self._world.at(self._loop.now, self.line.hang_up)
@@ -83,30 +85,38 @@ class SimulatedTransport(asyncio.Transport):
     abort = close
 
     def is_closing(self) -> bool:
+        """Return whether either side has closed the connection."""
         return self._is_closing
 
     def is_reading(self) -> bool:
+        """Return whether arriving data is passed to the client library."""
         return self._held is None and not self._is_closing
 
     def pause_reading(self) -> None:
+        """Hold back arriving data."""
         self._held = self._held or []
 
     def resume_reading(self) -> None:
+        """Pass on the data that was held back."""
         held, self._held = self._held, None
         if held:
             self._guarded("data_received", b"".join(held))
 
     def set_protocol(self, protocol: asyncio.BaseProtocol) -> None:
+        """Replace the receiver of the connection's data."""
         assert isinstance(protocol, asyncio.Protocol)
         self._protocol = protocol
 
     def get_protocol(self) -> asyncio.BaseProtocol:
+        """Return the receiver of the connection's data."""
         return self._protocol
 
     def can_write_eof(self) -> bool:
+        """Return False, because a simulated connection cannot be half-closed."""
         return False
 
     def get_write_buffer_size(self) -> int:
+        """Return 0, because written data goes straight to the simulated network."""
         return 0
 
     def set_write_buffer_limits(self, high: int | None = None, low: int | None = None) -> None:
