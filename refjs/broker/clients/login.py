@@ -201,14 +201,14 @@ class Logins:
     def _admit(self, connection: Connection, options: ConnectOptions, admitted: Admitted) -> None:
         account = self._engine.accounts.get(admitted.account)
         if account is None:
-            self._refuse(connection, options, LoginRefused())
+            self._refuse(connection, options, LoginRefused(), admitted)
             return
         others = len(account.connections) - (connection.id in account.connections) + account.remote.clients
         if NO_LIMIT < account.config.limits.max_connections <= others:
             self._close_with_error(connection, TOO_MANY)
             return
         if options.account or options.new_account:
-            self._refuse(connection, options, LoginRefused())
+            self._refuse(connection, options, LoginRefused(), admitted)
             return
         if not connection.named and options is not connection.options:
             connection.named = True
@@ -255,12 +255,13 @@ class Logins:
         connection.max_payload = payload
         connection.max_subscriptions = max(subscriptions, NO_LIMIT)
 
-    def _refuse(self, connection: Connection, options: ConnectOptions, refused: LoginRefused) -> None:
+    def _refuse(
+        self, connection: Connection, options: ConnectOptions, refused: LoginRefused, verified: Admitted | None = None
+    ) -> None:
         if refused.warning:
             self._engine.log(Level.WARN, refused.warning)
-        earlier = connection.admitted
         connection.options = options  # Keep the options so that monitoring can show the rejected user.
-        self._engine.log_client_error(connection, refused.reason or f"authentication error{who(options, earlier)}")
+        self._engine.log_client_error(connection, refused.reason or f"authentication error{who(options, verified)}")
         connection.fail(refused.text)
 
     def _close_with_error(self, connection: Connection, text: str) -> None:
@@ -282,17 +283,17 @@ def _fill_in(options: ConnectOptions, cookies: Cookies) -> None:
     options.jwt = options.jwt or cookies.jwt
 
 
-def who(options: ConnectOptions, earlier: Admitted | None = None) -> str:
+def who(options: ConnectOptions, verified: Admitted | None = None) -> str:
     """Return the log suffix that identifies a rejected user, with any auth token redacted.
 
-    The user of a JWT is named only if an ``earlier`` CONNECT on the same connection has verified it.
+    The user of a JWT is named only if the JWT was ``verified`` and the login failed for another reason.
     """
     if options.nkey:
         return f" - Nkey {go_quote(options.nkey)}"
     if options.user:
         return f" - User {go_quote(options.user)}"
     if options.jwt:
-        return f" - JWT User {go_quote(earlier.user)}" if earlier is not None and earlier.claims is not None else ""
+        return f" - JWT User {go_quote(verified.user)}" if verified is not None and verified.claims is not None else ""
     return ' - Token "[REDACTED]"' if options.auth_token else ""
 
 

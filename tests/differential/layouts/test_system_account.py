@@ -55,8 +55,9 @@ def differences(real: Json, ours: Json, path: str = "") -> Iterator[str]:
     if isinstance(real, dict) and isinstance(ours, dict):
         if real.get("name") == CALLOUT:  # The connection of the harness's own service.
             return
-        if real.get("kind") == "Leafnode":  # Its subscriptions include those of the other server's own services.
-            ours = {**ours, **{name: value for name, value in real.items() if name.startswith("subscriptions")}}
+        if real.get("kind") == "Leafnode":  # These include the other server's own services and their responses.
+            own = ("subscriptions", "in_bytes") if path.startswith(".$SYS") else ("subscriptions",)
+            ours = {**ours, **{name: value for name, value in real.items() if name.startswith(own)}}
         for name in {**real, **ours}:
             yield from differences(real.get(name, "absent"), ours.get(name, "absent"), f"{path}.{name}")
     elif isinstance(real, list) and isinstance(ours, list) and len(real) == len(ours):

@@ -43,12 +43,12 @@ def test_the_api_audit_names_the_issuer_but_not_the_token() -> None:
 
 @pytest.mark.req("PRO-LOG-002")
 def test_the_log_names_only_a_verified_jwt_user() -> None:
-    """A rejected JWT is not described, unless the connection has already logged in with a valid one."""
+    """A rejected JWT is not described, but the user of a valid one is named if the login fails for another reason."""
     world = World()
     server = world.serve()
     token, key = someone(world)
     assert login(server, token, None, auth_token="t").closed
-    login(server, token, key).send(b'CONNECT {"jwt":"a.b.c"}\r\n')
+    assert login(server, token, key, account="A").closed
     errors = [
         line.text.partition("authentication error")[2] for line in server.log if "authentication error" in line.text
     ]
