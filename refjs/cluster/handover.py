@@ -31,11 +31,11 @@ from refjs.types.capability import Capability
 from refjs.types.log_line import Level
 from refjs.types.units import MILLISECOND, SECOND, Nanos, ServerId
 
-REPLY_TIMEOUT: Final[Nanos] = 500 * MILLISECOND
+REPLY_TIMEOUT: Final[Nanos] = 1500 * MILLISECOND
 """How long a leader waits for the other servers to pause."""
-DRAIN_TIMEOUT: Final[Nanos] = SECOND
+DRAIN_TIMEOUT: Final[Nanos] = 2500 * MILLISECOND
 """The time after which a leader starts the transfer even if it has not answered all requests."""
-PAUSE_TIMEOUT: Final[Nanos] = 2500 * MILLISECOND
+PAUSE_TIMEOUT: Final[Nanos] = 4 * SECOND
 """The longest pause, which covers ``DRAIN_TIMEOUT`` and a Raft leadership transfer that times out."""
 
 

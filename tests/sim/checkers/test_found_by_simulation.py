@@ -291,11 +291,13 @@ def test_a_snapshot_may_take_the_place_of_a_longer_log() -> None:
     assert run(SCENARIOS["raft_fuzz"], 3_923_002_265, plan).result.kind is Kind.OK
 
 
-def test_a_deletion_that_two_leaders_get_may_be_told_that_nothing_is_there() -> None:
+def test_a_deletion_that_two_leaders_get_may_be_told_that_nothing_is_there(monkeypatch: pytest.MonkeyPatch) -> None:
     """The leader that was cut off carries it out when it is back, and the next one answers (CLU-PUB-005).
 
-    Found by ``fuzz``: M1 and W2 took the refusal to mean that the consumer was still there.
+    Found by ``fuzz``: M1 and W2 took the refusal to mean that the consumer was still there. The plan needs a
+    leadership transfer that starts immediately, as it does in a cluster with a server of refjs 0.2.0.
     """
+    monkeypatch.setattr("refjs.cluster.handover.Handovers._all_understand", lambda _self, _servers: False)
     clients = (
         AddStream(1_200, "S1", config={"retention": "interest"}),
         AddConsumer(1_200, "S1", "d"),
@@ -304,7 +306,7 @@ def test_a_deletion_that_two_leaders_get_may_be_told_that_nothing_is_there() -> 
     )
     faults = (
         Partition(3_301, 1_625),
-        StepDown(3_927, 150, 100),
+        StepDown(4_927, 150, 100),
         Kill(1_738, 381, "n1"),
         Partition(2_145, 1_684, ("n3",)),
     )

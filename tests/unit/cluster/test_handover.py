@@ -16,14 +16,13 @@ from refjs.account.config import (
     ServiceImport,
     UserConfig,
 )
-from refjs.cluster import paused_input
 from refjs.cluster.events import PeerFound, Retiring
 from refjs.cluster.handover import DRAIN_TIMEOUT, PAUSE_TIMEOUT, REPLY_TIMEOUT
 from refjs.cluster.messages import GroupMessage, HandoverNotice, HandoverStage, PeerMessage
+from refjs.cluster.paused_input import BYTES_MAX
 from refjs.engine.events import ConnectionOpened
 from refjs.types.capability import REQUIRED_CAPABILITIES
 from refjs.types.units import MILLISECOND, SECOND, ConnId, ServerId
-from refjs.wire import headers
 from tests.support.cluster_net import LATENCY, Client, ClusterNet, cluster
 
 STREAM: Final = "/S-"
@@ -238,15 +237,15 @@ def test_a_pause_ends_if_the_new_leader_is_not_heard(net: ClusterNet) -> None:
 
 
 @pytest.mark.req("CLU-PUB-009")
-def test_a_pause_ends_if_too_much_input_waits(net: ClusterNet, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_pause_ends_if_too_much_input_waits(net: ClusterNet) -> None:
     """The memory that delayed input occupies is limited."""
-    monkeypatch.setattr(paused_input, "BYTES_MAX", 10_000)
     client = net.connect(net.leader(STREAM), "A")
     _pause(net, HandoverStage.RESUME)
     net.run(100 * MILLISECOND)
     assert client.store("s.x", timeout=100 * MILLISECOND) is None
-    block = headers.build(b"", [(b"Padding", b"x" * 10_000)])
-    assert client.request("s.x", block=block, timeout=100 * MILLISECOND) is not None
+    for _ in range(BYTES_MAX >> 20):
+        client.pub("nobody", bytes(1 << 20))
+    assert client.store("s.x", timeout=100 * MILLISECOND)["seq"] == 7
 
 
 @pytest.mark.req("CLU-PUB-009", "ERR-10008")
