@@ -99,7 +99,8 @@ class Engine:
         self.now = now
         self.router = Router(rng.split(), hooks.write_logs, cluster_view.understands)
         self.closed = ClosedConnections(options.max_closed_clients)
-        self.audit = self.router.audit = ApiAudit(options, self.accounts, self.router, rng, self.time)
+        self.audit = ApiAudit(options, self.accounts, self.router, rng, self.time)
+        self.router.describe_client = self.audit.client_for_peers
         self.timers = Timers()
         self.lines: list[LogLine] = []
         """The server log lines to emit after the broker has handled the current event."""

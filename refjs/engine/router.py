@@ -44,7 +44,6 @@ from refjs.wire import encode
 from refjs.wire.encode import SIZE_LINES, SIZE_LINES_KEPT
 
 if TYPE_CHECKING:
-    from refjs.engine.api_audit import ApiAudit
     from refjs.engine.observer import Observer
     from refjs.engine.request_info import RequestInfo
 
@@ -207,9 +206,9 @@ class Distribution:
         router = self._router
         message = self.message.sent_to(self.message.target)
         message.origin = None  # a local connection is meaningless on another server
-        audit = router.audit
-        is_api = audit is not None and router.trace is None and message.target.startswith(_API)
-        client = audit.client_for_peers(self.account, self.message) if audit is not None and is_api else ""
+        describe = router.describe_client
+        is_api = router.trace is None and message.target.startswith(_API)
+        client = describe(self.account, self.message) if describe is not None and is_api else ""
         for peer, queues in self._peers.items():
             routed = RouteTo(peer, self.account, message, queues)
             if client and router.understands(peer, Capability.API_CLIENT):
@@ -296,7 +295,8 @@ class Router:
         """The client whose operations are being processed, which internal services use to identify the requester."""
         self.remote_speaker = ""
         """The ``RouteTo.client`` of the routed message that is being delivered."""
-        self.audit: ApiAudit | None = None
+        self.describe_client: Callable[[str, Message], str] | None = None
+        """Returns the client details that another server needs for the advisory about an API request."""
         self.observer: Observer | None = None
         """The receiver of reports about what the server does. Only a test server has an observer."""
 
