@@ -38,7 +38,11 @@ EXPECTED: Final = {
 EXPECTED_LARGE: Final = {
     "three terms with two entries, in which servers a, b and a campaign": (1_107_311, 6_445_218, 39),
     "two terms, two entries, power fails at any time": (5_596_905, 43_455_388, 36),
-    "three terms with two entries and power failures, in which servers a, b and a campaign": (14_853_172, 121_582_038, 42),
+    "three terms with two entries and power failures, in which servers a, b and a campaign": (
+        14_853_172,
+        121_582_038,
+        42,
+    ),
 }
 SNAPSHOT_FAULTS: Final = (
     ("a snapshot lacks its last entry", "snapshots", "R5"),
