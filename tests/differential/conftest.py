@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 import pytest
 from hypothesis import Phase, settings
@@ -11,6 +11,9 @@ from hypothesis import Phase, settings
 from tests.differential.layouts.catalogue import FAMILIES, LAYOUTS, STANDALONE, Layout, chosen, marks_of
 from tests.differential.layouts.pool import Pool, Servers
 from tests.released_server import followed
+
+if TYPE_CHECKING:
+    from _pytest.python import CallSpec
 
 _SETTINGS: Final = "_hypothesis_internal_use_settings"
 
@@ -29,10 +32,11 @@ def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     if "_pool" not in metafunc.fixturenames:
         return
     # ``parametrize`` forms a product with all existing cases, so it is given one case at a time.
-    cases, expanded = metafunc._calls, []
-    for case in cases or [None]:
+    cases: list[CallSpec | None] = [*metafunc._calls] or [None]
+    expanded: list[CallSpec] = []
+    for case in cases:
         metafunc._calls = [] if case is None else [case]
-        markers = [*(case.marks if case else ()), *metafunc.definition.iter_markers(), pytest.mark.layouts.mark]
+        markers = [*(() if case is None else case.marks), *metafunc.definition.iter_markers(), pytest.mark.layouts.mark]
         marker = next(each for each in markers if each.name == "layouts")
         ci = marker.kwargs.get("ci", "")
         layouts = chosen(

@@ -18,7 +18,10 @@ _PATIENCE_SECONDS: Final = 60.0
 
 def _await_messages(client: Requester, stream: str, count: int) -> None:
     deadline = time.monotonic() + _PATIENCE_SECONDS
-    while not isinstance(state := client.ask(f"STREAM.INFO.{stream}").get("state"), dict) or state["messages"] < count:
+    while True:
+        state = client.ask(f"STREAM.INFO.{stream}").get("state")
+        if isinstance(state, dict) and int(str(state["messages"])) >= count:
+            return
         assert time.monotonic() < deadline, f"{stream} has not reached {count} messages: {state}"
         time.sleep(0.1)
 
