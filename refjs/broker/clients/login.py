@@ -303,7 +303,8 @@ def _label(account: Account, options: ConnectOptions, admitted: Admitted) -> str
     client = ":".join(part for part in (version, options.lang, options.name) if part)
     user = f"nkey:{options.nkey}" if options.nkey else f"user:{options.user}" if options.user else ""
     user = user or ("token" if options.auth_token else f"user:{admitted.user}" if admitted.user else "")
-    user = f"jwt:{admitted.user}" if admitted.claims is not None and not options.nkey else user
+    is_named = bool(options.nkey or (admitted.by_callout and options.user))
+    user = f"jwt:{admitted.user}" if admitted.claims is not None and not is_named else user
     parts = (client, f"{account.label}/{user}" if user else "")
     return "".join([f" - {go_quote(part)}" for part in parts if part])
 

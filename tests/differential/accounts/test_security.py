@@ -21,6 +21,8 @@ def _layouts(script: Script) -> pytest.MarkDecorator:
         return pytest.mark.layouts("standalone")
     if any(isinstance(step, Reload) for step in script.steps):  # A hub cannot reload the users of its leaf nodes.
         return pytest.mark.layouts("standalone", "cluster")
+    if script is jetstream_cases.WITHOUT:  # With a leaf node connection, its requests get no response (STR-API-012).
+        return pytest.mark.layouts("standalone", "cluster")
     return pytest.mark.layouts(alternate=True)
 
 
