@@ -23,6 +23,8 @@ def _layouts(script: Script) -> pytest.MarkDecorator:
         return pytest.mark.layouts("standalone", "cluster")
     if script is jetstream_cases.WITHOUT:  # With a leaf node connection, its requests get no response (STR-API-012).
         return pytest.mark.layouts("standalone", "cluster")
+    if script is security_cases.LIMITS:  # Its connection limits would refuse the layout's own leaf node connections.
+        return pytest.mark.layouts("standalone", "cluster")
     return pytest.mark.layouts(alternate=True)
 
 
