@@ -25,6 +25,8 @@ def _layouts(script: Script) -> pytest.MarkDecorator:
         return pytest.mark.layouts("standalone", "cluster")
     if script is security_cases.LIMITS:  # Its connection limits would refuse the layout's own leaf node connections.
         return pytest.mark.layouts("standalone", "cluster")
+    if script is guide_cases.ACCOUNTS:  # With its limits and a leaf cluster, nats-server itself gives no response.
+        return pytest.mark.layouts("standalone", "cluster")
     return pytest.mark.layouts(alternate=True)
 
 
