@@ -8,6 +8,7 @@ Every run is checked for violations and can be replayed from its seed.
 - ``cluster`` builds a bare Raft group, a complete cluster or a standalone server, and can imitate nats-server releases.
 - ``histories`` records runs, ``checkers`` verifies the histories, and ``analysis`` derives further data from them.
 - ``scenarios`` defines and runs the tests, ``campaigns`` runs many seeds, and ``shrinking`` minimizes failing plans.
+- ``app`` runs a user's asyncio application in the simulated world.
 - ``exploration`` generates plans and mutates the plans that add coverage.
 - ``pictures`` and ``report`` present a run as diagrams, a timeline or an HTML page.
 - ``mutants`` injects bugs into the core to test that the checkers detect them.
@@ -23,7 +24,7 @@ from sim import former_names
 
 if TYPE_CHECKING:
     from refjs.testing.durations import milliseconds
-    from sim import actions, analysis, faults, gallery, histories, pictures
+    from sim import actions, analysis, app, faults, gallery, histories, pictures
     from sim.checkers.catalogue import check_history, judge
     from sim.clients.recorder import Servers, record
     from sim.cluster.jetstream_cluster import JetStreamCluster
@@ -43,7 +44,7 @@ else:
         __name__,
         "sim",
         {
-            __name__: ("actions", "analysis", "faults", "gallery", "histories", "pictures"),
+            __name__: ("actions", "analysis", "app", "faults", "gallery", "histories", "pictures"),
             "refjs.testing.durations": ("milliseconds",),
             "sim.checkers.catalogue": ("check_history", "judge"),
             "sim.clients.recorder": ("Servers", "record"),
@@ -76,6 +77,7 @@ __all__ = [
     "Workbench",
     "actions",
     "analysis",
+    "app",
     "check_history",
     "draw_plan",
     "faults",

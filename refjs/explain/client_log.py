@@ -70,7 +70,8 @@ class ClientLog:
         self._start = start
         self._requests: OrderedDict[tuple[int, bytes], _Request] = OrderedDict()
         """The recent requests, by connection ID and reply subject."""
-        self._operation: Operation | None = None
+        self._subject = b""
+        """The subject of the current operation. Keeping a message itself would create a reference cycle."""
         self._speaker: Connection | None = None
         self._publication: Publication | None = None
 
@@ -87,7 +88,8 @@ class ClientLog:
 
     def operation(self, connection: Connection, operation: Operation) -> None:
         """Record an operation that the server is about to handle."""
-        self._speaker, self._operation, self._publication = connection, operation, None
+        self._speaker, self._publication = connection, None
+        self._subject = operation.subject if isinstance(operation, Message | Subscribe) else b""
         if isinstance(operation, Message):
             if not operation.subject.startswith(_CONTROL):
                 self._publish(connection, operation)
@@ -216,8 +218,8 @@ class ClientLog:
         mistake = Decision(
             "protocol_error", f"The server sent the error '{text(error)}'.", *advice.for_protocol_error(error)
         )
-        if connection is self._speaker and isinstance(self._operation, Message | Subscribe):
-            mistake.subject = text(self._operation.subject)
+        if connection is self._speaker:
+            mistake.subject = text(self._subject)
         self._warn(connection, mistake)
 
     def closed(self, connection: Connection, reason: str) -> None:

@@ -30,6 +30,7 @@ PACKAGES: Final = (
     "sim",
     "sim.actions",
     "sim.analysis",
+    "sim.app",
     "sim.faults",
     "sim.gallery",
     "sim.histories",

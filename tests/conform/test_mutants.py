@@ -43,6 +43,7 @@ MUTANTS: Final = (
             "CON-ACK-010/2",
             "CON-ACK-011/1",
             "CON-ACK-012/1",
+            "CON-ACK-013/1",
             "CON-DLV-006/1",
             "CON-POS-010/1",
             "CON-PSH-008/1",
@@ -135,6 +136,7 @@ MUTANTS: Final = (
         (
             "CON-ACK-010/2",
             "CON-ACK-012/1",
+            "CON-ACK-013/1",
             "CON-PUL-007/5",
         ),
         inward=rewritten(b'"max_deliver":2', b'"max_deliver":3'),

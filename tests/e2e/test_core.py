@@ -182,7 +182,7 @@ def test_the_server_introduces_itself(stage: Stage) -> None:
     async def scenario(client: Client, _js: JetStreamContext) -> None:
         assert client.connected_server_version.major == 2
         version = client.connected_server_version
-        assert (version.minor, version.patch) in {(15, 1), (15, 3)}
+        assert (version.minor, version.patch) in {(15, 1), (15, 4)}
         assert client._server_info["headers"] is True
         assert client._server_info["jetstream"] is True
         assert client._server_info["port"] == stage.server.port

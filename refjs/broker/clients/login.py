@@ -292,8 +292,8 @@ def who(options: ConnectOptions, verified: Admitted | None = None) -> str:
         return f" - Nkey {go_quote(options.nkey)}"
     if options.user:
         return f" - User {go_quote(options.user)}"
-    if options.jwt:
-        return f" - JWT User {go_quote(verified.user)}" if verified is not None and verified.claims is not None else ""
+    if options.jwt and verified is not None and verified.claims is not None:
+        return f" - JWT User {go_quote(verified.user)}"
     return ' - Token "[REDACTED]"' if options.auth_token else ""
 
 

@@ -123,7 +123,7 @@ def test_a_consumer_is_what_its_log_makes_of_it() -> None:
 @pytest.mark.parametrize(
     ("before", "field"),
     [
-        ("self.config.ack_policy is AckPolicy.NONE", "unacknowledged messages of c"),
+        ("self.config.ack_policy is AckPolicy.NONE", "set of unacknowledged messages of c"),
         ("self.deliveries[seq] = count", "delivery count of message 3 of c"),
         ("entry.timestamp + entry.delay", "ack wait of message 1 of c"),
         ("entry.timestamp + self.ack_wait(self.deliveries.get(entry.seq, 1))", "ack wait of message 3 of c"),

@@ -74,7 +74,7 @@ def test_a_pause_without_end_remains_as_long_as_a_client_can_read() -> None:
 @pytest.mark.parametrize(
     ("config", "code"),
     [
-        ({"sources": [{"name": "O", "filter_subject": "a b"}]}, 10049),
+        ({"sources": [{"name": "O", "filter_subject": "a b"}]}, 10145),
         ({"mirror": {"name": "O", "filter_subject": "a\tb"}}, 10049),
         ({"sources": [{"name": "O", "subject_transforms": [{"src": "a b", "dest": ""}]}]}, 10145),
         ({"mirror": {"name": "O", "subject_transforms": [{"src": "a b", "dest": ""}]}}, 10151),

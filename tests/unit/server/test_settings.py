@@ -123,7 +123,10 @@ SAID = [
             js=JetStreamConfig(1 << 30, 1 << 40, "D", strict=False, sync_interval=SECOND, by_block=True),
         ),
     ),
-    ("resolver: MEM", ServerOptions(resolver=ResolverConfig(kind=ResolverKind.MEMORY))),
+    (
+        "resolver: MEM",
+        ServerOptions(resolver=ResolverConfig(kind=ResolverKind.MEMORY), limits=Limits(max_connect_line=65536)),
+    ),
     (
         "websocket { port: 8080, no_tls: true, compression: true, allowed_origins: [a, b], jwt_cookie: j }",
         ServerOptions(

@@ -50,6 +50,7 @@ def leads_to_itself(record: object) -> bool:
 
 def test_no_record_is_part_of_a_circle() -> None:
     """What a server keeps of messages, entries and events never refers back to itself: nothing would free it."""
+    gc.collect()  # Earlier tests may have left servers with clients still connected.
     servers = [busy_server(storage) for storage in (b"memory", b"file")]
     found = records()
     assert bool(found) != COMPILED

@@ -1,0 +1,42 @@
+"""The work for the few publishes that need it: cleaning their headers and checking storage limits."""
+
+from __future__ import annotations
+
+from refjs.account.account import Account
+from refjs.engine import message_trace
+from refjs.engine.engine import Engine
+from refjs.engine.request_info import without_request_info
+from refjs.errors import table
+from refjs.errors.table import ApiError
+from refjs.jetstream.account_quota import AccountQuota
+from refjs.types.config import StorageKind, StreamConfig
+from refjs.types.log_line import Level
+from refjs.wire import headers
+
+
+def as_stored(block: bytes, *, is_traced: bool = False) -> bytes:
+    """Remove the status, the request info header and message tracing from headers that will be stored.
+
+    Rule STR-PUB-004 covers the removal of the status, and rule PRO-ACC-003 covers the request info header.
+    """
+    block = without_request_info(block)
+    if is_traced or headers.has(block, message_trace.DEST):
+        block = message_trace.without_trace(block)
+    if not block or block.startswith(headers.VERSION_LINE):
+        return block
+    return headers.without_status(block)
+
+
+def quota_error(
+    engine: Engine, account: Account, quota: AccountQuota, config: StreamConfig, size: int
+) -> ApiError | None:
+    """Return and log an error if ``size`` more bytes would exceed the server's or the account's limit (CFG-JS-007)."""
+    kind = "memory" if config.storage is StorageKind.MEMORY else "file"
+    if quota.exhausts_server(config.storage, size):
+        text = f"JetStream {kind} resource limits exceeded for server"
+        engine.log_rate_limited(Level.ERROR, text, "resource limits of the server")
+        return table.INSUFFICIENT_RESOURCES
+    if not quota.exceeded_by(config, size):
+        return None
+    engine.log_rate_limited(Level.WARN, f'JetStream {kind} resource limits exceeded for account: "{account.name}"')
+    return table.ACCOUNT_RESOURCES_EXCEEDED
