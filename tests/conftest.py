@@ -80,8 +80,12 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
     Their threads, and how busy the machine is, may decide one answer, but not three; the summary counts who was asked
     again.  What runs in virtual time is never asked again: it answers the same.
+
+    Also mark the comparisons with nats-server as ``long``, so that CI runs them once, against the newest release.
     """
     for item in items:
+        if item.get_closest_marker("peer") is not None and "tests/differential/" in item.path.as_posix():
+            item.add_marker(pytest.mark.long)
         if item.get_closest_marker("peer") is not None or any(each in item.path.as_posix() for each in _REAL_SOCKETS):
             item.add_marker(pytest.mark.flaky(reruns=2))
 

@@ -82,7 +82,7 @@ def test_the_reference_meets_what_it_answered() -> None:
     assert not complaints(report)
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_families_are_vectors() -> None:
     """Cases of families are vectors, each with an id of its own."""
     entries = _entries(generated.choose((), ())[::17])

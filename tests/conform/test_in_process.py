@@ -138,7 +138,7 @@ def spoiled(vector: Any, position: list[Any]) -> Any:  # noqa: ANN401 (any JSON)
 
 
 @pytest.mark.parametrize("area", sorted({entry.area for entry in ENTRIES}))
-@pytest.mark.long
+@pytest.mark.slow
 def test_every_literal_of_an_expectation_matters(area: str) -> None:
     """A vector in which any expected value is replaced by another one fails: nothing is written for show."""
     entries, positions = [], []

@@ -27,7 +27,7 @@ def besiege(plan: Plan) -> Report:
     return report
 
 
-@pytest.mark.long
+@pytest.mark.slow
 def test_a_short_siege() -> None:
     """Whatever vandals send, and however they go, a healthy client gets every message, and no memory is lost."""
     report = besiege(Plan(connections=50, subscriptions=100, seconds=3.0, seed=2))

@@ -154,7 +154,7 @@ def test_answering_at_once_hides_nothing() -> None:
 
 
 @pytest.mark.parametrize("scope", [scope for scope in SCOPES if not scope.stored], ids=lambda scope: scope.name)
-@pytest.mark.long
+@pytest.mark.slow
 def test_answering_at_once_comes_to_the_same_verdict(scope: Scope) -> None:
     """With answers sent at once a scope has no more states, and holds as well."""
     found = seen(replace(scope, eager=True))
