@@ -178,8 +178,10 @@ class StreamProbe:
                 used,
                 sum(each.state.bytes * len(each.cluster.servers) for each in such),
             )
-            _expect(
-                f"the bytes reserved in {kind} storage", reserved, sum(max(each.config.max_bytes, 0) for each in such)
+            _expect(  # Each replica reserves ``max_bytes`` (CLU-ACC-003).
+                f"the bytes reserved in {kind} storage",
+                reserved,
+                sum(max(each.config.max_bytes, 0) * each.config.num_replicas for each in such),
             )
         self._requester.refused("STREAM.INFO.NONE", table.STREAM_NOT_FOUND.code)
         later = self._requester.granted("INFO", _Account).api
