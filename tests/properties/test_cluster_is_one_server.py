@@ -14,10 +14,10 @@ import pytest
 
 from refjs.conform.traces.compare import ANY_TIME, compare
 from refjs.conform.traces.mixed_traces import mixed_trace
-from refjs.conform.traces.run import TOLERANCE, play_here, steady
+from refjs.conform.traces.run import TOLERANCE, steady
 from refjs.conform.traces.stream_traces import depends_on_time, stream_trace
 from refjs.conform.traces.trace import Trace, encode
-from tests.support.group_traces import at_leisure, placeless, play_there, unplaced
+from tests.support.group_traces import at_leisure, expected_of_cluster, placeless, play_there, unplaced
 
 COUNT: Final = int(os.environ.get("REFJS_GROUP_TRACES", "100"))
 SEED: Final = int(os.environ.get("REFJS_TRACE_SEED", "1"))
@@ -29,7 +29,7 @@ SERVERS: Final = ("n1", "n2", "n3")
 def same(trace: Trace, number: int, *, crashes: bool, tolerance: int = TOLERANCE) -> int:
     """Assert that one server and a group do the same in ``trace``; return how many leaders were lost."""
     played = play_there(trace, SERVERS[number % 3], number, crashes=crashes)
-    lone, clustered = placeless(play_here(trace)), placeless(played.observations)
+    lone, clustered = placeless(expected_of_cluster(trace)), placeless(played.observations)
     mismatch = compare(lone, clustered, tolerance)
     assert mismatch is None, (
         f"{number}: {encode(trace)}\n{mismatch}\n{json.dumps(clustered.get(mismatch.lane), indent=1)}"

@@ -2,14 +2,16 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 import msgspec
 
 from refjs.conform.matching import Json
-from refjs.conform.traces.compare import Observations, observe
+from refjs.conform.traces.compare import Observations, body_of, observe
 from refjs.conform.traces.play import play
+from refjs.conform.traces.run import play_here
 from refjs.conform.traces.trace import Request, Step, Trace
 from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.types.units import MILLISECOND, SECOND, Nanos, ServerId
@@ -22,6 +24,12 @@ PLACED: Final = ("cluster", "num_replicas", "alternates")
 
 PLACING: Final = ("num_replicas", "placement", "persist_mode")
 """What a configuration says of that; a lone server and a cluster refuse different things there."""
+
+CREATE: Final = re.compile(r"\$JS\.API\.STREAM\.CREATE\.([^.]+)")
+STREAM_FIRST: Final = re.compile(r"\$JS\.API\.(?:STREAM\.(?:INFO|PURGE|MSG\.GET|MSG\.DELETE)|CONSUMER\.UNPIN)\.([^.]+)")
+"""Matches the requests for which a cluster looks for the stream before it validates the body (STR-INF-006)."""
+
+NOT_FOUND: Final[Json] = {"code": 404, "err_code": 10059, "description": "stream not found"}
 
 BURST: Final = 4
 REST: Final = 300
@@ -145,6 +153,36 @@ def _led(net: ClusterNet, name: str) -> Sequence[StreamHost]:
     jetstream = net.nodes[name].broker.jetstream
     assert jetstream is not None
     return [host for streams in jetstream.streams.values() for host in streams.hosts.values() if host.leading]
+
+
+def expected_of_cluster(trace: Trace) -> Observations:
+    """Return a standalone server's responses to ``trace``, with the changes that a nats-server cluster makes to them.
+
+    A cluster omits ``did_create`` if the stream already exists (STR-CRT-003), and reports a missing stream before an
+    invalid body (STR-INF-006). It returns ``[]`` for a page of names that the offset has emptied (STR-INF-010).
+    """
+    lanes = play_here(trace)
+    for step in trace.steps:
+        if not isinstance(step, Request):
+            continue
+        for body in map(body_of, lanes.get(step.lane, ())):
+            error = body.get("error")
+            if (named := CREATE.match(step.subject)) and "did_create" in body:
+                if _exists_before(trace, step, named[1]):
+                    del body["did_create"]
+            elif (named := STREAM_FIRST.match(step.subject)) and isinstance(error, dict) and error["code"] == 400:
+                if not _exists_before(trace, step, named[1]):
+                    body["error"] = NOT_FOUND
+            elif step.subject == "$JS.API.STREAM.NAMES" and body["total"] and body["streams"] is None:
+                body["streams"] = []
+    return lanes
+
+
+def _exists_before(trace: Trace, step: Request, stream: str) -> bool:
+    """Return whether a standalone server has ``stream`` when ``step`` arrives, by asking for its info instead."""
+    info = Request(at=step.at, lane="exists", subject=f"$JS.API.STREAM.INFO.{stream}")
+    (response,) = play_here(Trace(steps=[*trace.steps[: trace.steps.index(step)], info], end=step.at + REST))["exists"]
+    return body_of(response).get("error") != NOT_FOUND
 
 
 def placeless(observations: Observations) -> Observations:

@@ -16,7 +16,7 @@ from refjs.jetstream.api.account_streams import AccountStreams
 from refjs.jetstream.api.metadata_log import MetadataLog
 
 _SHOWN: Final = "STREAM.INFO"
-_LOOKED_UP_FIRST: Final = ("STREAM.INFO", "STREAM.PURGE", "STREAM.MSG.GET", "STREAM.MSG.DELETE")
+_LOOKED_UP_FIRST: Final = ("STREAM.INFO", "STREAM.PURGE", "STREAM.MSG.GET", "STREAM.MSG.DELETE", "CONSUMER.UNPIN")
 """The requests for which a cluster reports a missing stream before it reads the body."""
 _GONE: Final = {"CONSUMER.INFO": table.CONSUMER_OFFLINE, "CONSUMER.CREATE": table.INSUFFICIENT_RESOURCES}
 """The requests that get an error other than "stream is offline" when all replicas of the stream are offline."""

@@ -111,6 +111,7 @@ def test_a_cluster_looks_up_a_stream_before_it_reads_the_request() -> None:
     client = cluster().connect("n1")
     for endpoint in ("INFO", "PURGE", "MSG.GET", "MSG.DELETE"):
         assert client.api(f"STREAM.{endpoint}.S", {"unknown": 1})["error"]["err_code"] == 10059
+    assert client.api("CONSUMER.UNPIN.S.C", {"unknown": 1})["error"]["err_code"] == 10059
     assert client.api("STREAM.NAMES")["streams"] is None
     client.api("STREAM.CREATE.S", {"name": "S"})
     assert client.api("STREAM.NAMES", {"offset": 7})["streams"] == []
