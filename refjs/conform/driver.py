@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import deque
 from typing import Final, Generic, Protocol, TypeVar, assert_never
 
 from refjs.engine.events import (
@@ -104,10 +103,13 @@ class Driver(Generic[B, C]):
 
         An fsync that the broker requests completes instantly.
         """
-        events = deque([event])
-        while events:
-            for effect in self._step(events.popleft()):
-                events += self._perform(effect)
+        events = [event]
+        for each in events:  # The list grows while effects cause further events.
+            for effect in self._step(each):
+                if not isinstance(effect, Send):
+                    events += self._perform(effect)
+                elif effect.conn in self.clients:
+                    self._deliver(self.clients[effect.conn], effect.data)
 
     def _step(self, event: Event) -> list[Effect]:
         return self.broker.step(event, self.now)
@@ -124,11 +126,8 @@ class Driver(Generic[B, C]):
         del self.clients[conn], self._parsers[conn]
         return [ConnectionClosed(conn)]
 
-    def _perform(self, effect: Effect) -> list[Event]:
+    def _perform(self, effect: CloseConnection | SyncDisk | LogLine | Reload | CheckPassword) -> list[Event]:
         match effect:
-            case Send():
-                if effect.conn in self.clients:
-                    self._deliver(self.clients[effect.conn], effect.data)
             case CloseConnection():
                 if effect.conn in self.clients:
                     self._disconnect(self.clients[effect.conn], effect.reason)
