@@ -69,7 +69,7 @@ COMMANDS: Final = {
 _UNIX_ONLY_SUBCOMMANDS: Final = (["sim", "campaign"], ["sim", "explore"])
 
 _SERVER: Final = ("bcrypt", "cryptography", "h11", "nacl", "wsproto")
-_CONFORM: Final = ("jsonschema", "msgspec", "nacl", "rich")
+_CONFORM: Final = ("jsonschema", "msgspec", "rich")
 _SIM: Final = (*_CONFORM, "matplotlib", "networkx", "numpy", "simpy", "time_machine", "yaml")
 _DEMO: Final = (*_SERVER, *_SIM, "nats")
 EXTRA_MODULES: Final = {"": (), "server": _SERVER, "conform": _CONFORM, "sim": _SIM, "demo": _DEMO, "dev": _DEMO}
