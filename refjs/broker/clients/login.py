@@ -261,7 +261,8 @@ class Logins:
         if refused.warning:
             self._engine.log(Level.WARN, refused.warning)
         connection.options = options  # Keep the options so that monitoring can show the rejected user.
-        self._engine.log_client_error(connection, refused.reason or f"authentication error{who(options, verified)}")
+        user = who(options, verified, reads_jwts=self._engine.options.security.trust is not None)
+        self._engine.log_client_error(connection, refused.reason or f"authentication error{user}")
         connection.fail(refused.text)
 
     def _close_with_error(self, connection: Connection, text: str) -> None:
@@ -283,17 +284,18 @@ def _fill_in(options: ConnectOptions, cookies: Cookies) -> None:
     options.jwt = options.jwt or cookies.jwt
 
 
-def who(options: ConnectOptions, verified: Admitted | None = None) -> str:
+def who(options: ConnectOptions, verified: Admitted | None = None, *, reads_jwts: bool = True) -> str:
     """Return the log suffix that identifies a rejected user, with any auth token redacted.
 
-    The user of a JWT is named only if the JWT was ``verified`` and the login failed for another reason.
+    The user of a JWT is named only if the JWT was ``verified`` and the login failed for another reason. A
+    server without an operator ignores the JWT (``reads_jwts``).
     """
     if options.nkey:
         return f" - Nkey {go_quote(options.nkey)}"
     if options.user:
         return f" - User {go_quote(options.user)}"
-    if options.jwt and verified is not None and verified.claims is not None:
-        return f" - JWT User {go_quote(verified.user)}"
+    if options.jwt and reads_jwts:
+        return f" - JWT User {go_quote(verified.user)}" if verified is not None and verified.claims is not None else ""
     return ' - Token "[REDACTED]"' if options.auth_token else ""
 
 
