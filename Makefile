@@ -22,10 +22,10 @@ help: ## | list the targets
 demo: $(DEMO) ## 1 min | show the server, the simulator and the oracle
 	@$(BIN)/refjs demo
 
-test: $(CURRENT) ## 9 min | run the test suite; needs only Python and make
+test: $(CURRENT) ## 8 min | run the test suite; needs only Python and make
 	@$(TESTS) $(RERUNS) -m "not long and not slow and not interop"
 
-test-more: $(CURRENT) ## 12 min | run the long tests, and those that use optional tools (Go, SPIN, Node.js)
+test-more: $(CURRENT) ## | run the long tests, the comparisons with nats-server, and those that use optional tools (Go, SPIN, Node.js)
 	@$(TESTS) $(RERUNS) --durations=20 -m "(long or peer or needs) and not slow and not interop"
 
 quick: $(CURRENT) ## | run only the tests that need no processes or sockets
