@@ -1,7 +1,7 @@
 """Finds out which feature levels a server has, and which basic operations are broken, before any other test runs.
 
-The vectors in the ``basics`` area run first. Some of them detect a level. The others check an operation that many
-vectors rely on, so that a fault in that operation is reported once, under its own rule.
+The vectors in the ``basics`` area run first. Some detect which feature levels the server supports.
+The others check a basic operation, so that a fault in that operation is reported once, under its own rule.
 """
 
 from __future__ import annotations

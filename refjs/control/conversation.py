@@ -57,7 +57,7 @@ class Shared(Protocol):
         """Deliver the messages between members until none is left."""
 
     def crash(self, stream: str, otherwise: str, duration: Nanos) -> None:
-        """Kill the leader of ``stream``, or else the member ``otherwise``, and restart it after ``duration``."""
+        """Kill the leader of ``stream`` for ``duration``. If there is none, kill the server named ``otherwise``."""
 
 
 class Host(Protocol):

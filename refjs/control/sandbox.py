@@ -266,7 +266,7 @@ class Sandbox:
             member.restart()
 
     def crash(self, stream: str, otherwise: str, duration: Nanos) -> None:
-        """Kill the leader of ``stream``, or else the member ``otherwise``, and restart it after ``duration``."""
+        """Kill the leader of ``stream`` for ``duration``. If there is none, kill the server named ``otherwise``."""
         group, members = self.stream_groups().get(stream, ("", []))
         victim = leader_of(members, group) or next(each for each in self.members if each.name == otherwise)
         victim.kill()
