@@ -6,24 +6,19 @@ completes, and an interrupt does not discard completed results.
 
 from __future__ import annotations
 
-import gc
-import signal
 from collections.abc import Generator, Iterator, Sequence
-from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
-from contextlib import contextmanager
 from functools import partial
 from importlib import import_module
 from itertools import islice
-from multiprocessing import get_context
-from threading import current_thread, main_thread
 from typing import Final
 
 from refjs.lazy_names import missing_extra
 from sim.analysis.waits import waits
 from sim.bad_input import BadInputError
+from sim.campaigns.pool import Pool
 from sim.campaigns.results import Row, code_of
 from sim.scenarios.registry import scenario_named
-from sim.scenarios.scenario import COLLECTIONS, collect_garbage, generate_plan, infrequent_gc, run
+from sim.scenarios.scenario import collect_garbage, generate_plan, infrequent_gc, run
 from sim.world.releases import Release
 
 _QUEUED_MAX: Final = 4_096
@@ -89,53 +84,11 @@ def campaign(
 
 
 def _on_this_machine(name: str, seeds: Sequence[int], profile: Release | None, jobs: int | None) -> Iterator[Row]:
-    spawning = get_context("spawn")  # Forking is unsafe while the progress display has threads.
-    pool = ProcessPoolExecutor(max_workers=jobs, mp_context=spawning, initializer=begin_process)
-    try:
-        remaining = iter(seeds)
-        pending: list[Future[Row]] = []
+    remaining = iter(seeds)
+    with Pool[Row](jobs) as pool:
         while True:
-            with interrupts_held():
-                batch = islice(remaining, _QUEUED_MAX - len(pending))
-                pending += [pool.submit(play, name, seed, profile) for seed in batch]
-            if not pending:
+            for seed in islice(remaining, _QUEUED_MAX - pool.pending):
+                pool.submit(partial(play, name, seed, profile))
+            if not pool.pending:
                 return
-            done = wait(pending, return_when=FIRST_COMPLETED).done
-            yield from (future.result() for future in pending if future in done)
-            pending = [future for future in pending if future not in done]
-    finally:
-        with interrupts_ignored():
-            # Do not use the pool as a context manager, because a second shutdown would undo the cancellation.
-            pool.shutdown(cancel_futures=True)
-
-
-@contextmanager
-def interrupts_held() -> Iterator[None]:
-    """Defer SIGINT until the block ends. Processes started in the block inherit the mask and never receive SIGINT.
-
-    Create the process pool before entering the block, because starting the pool's resource tracker unblocks SIGINT.
-    """
-    before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
-    try:
-        yield
-    finally:
-        signal.pthread_sigmask(signal.SIG_SETMASK, before)
-
-
-@contextmanager
-def interrupts_ignored() -> Iterator[None]:
-    """Ignore SIGINT and SIGTERM while a process pool shuts down, because a second interrupt would make it hang."""
-    if current_thread() is not main_thread():
-        yield  # Only the main thread receives signals.
-        return
-    before = {number: signal.signal(number, signal.SIG_IGN) for number in (signal.SIGINT, signal.SIGTERM)}
-    try:
-        yield
-    finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)
-
-
-def begin_process() -> None:
-    """Initialize a worker process so that it collects garbage less often."""
-    gc.set_threshold(*COLLECTIONS)
+            yield pool.next_result()

@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import shlex
-import signal
 import sys
 from argparse import Namespace
 from collections.abc import Iterator
-from contextlib import closing, contextmanager, nullcontext
+from contextlib import closing, nullcontext
 from pathlib import Path
 from time import perf_counter
 from typing import Final, final
@@ -17,6 +16,7 @@ from rich.text import Text
 
 from refjs.terminal import Progress, make_console, printable
 from refjs.types.units import SECOND
+from sim.campaigns.pool import termination_interrupts
 from sim.campaigns.results import Results, Row
 from sim.campaigns.runner import campaign
 from sim.checkers.verdict import SEVERITY, Exit, Kind, seconds
@@ -41,14 +41,14 @@ def run_campaign(args: Namespace) -> int:
     started = perf_counter()
     with termination_interrupts():
         interrupted = any(_run(args, seeds, results, tally) for seeds in _batches(args, tally))
-    ordered = [tally.rows[seed] for seed in sorted(tally.rows)]
-    if args.json:
-        tally.print_rest()
-    else:
-        _summarize(ordered, args.seeds or 0, tally.new, perf_counter() - started)
-    if interrupted:
-        print(printable(_how_to_go_on(args, ordered)), file=sys.stderr)
-        return INTERRUPTED
+        ordered = [tally.rows[seed] for seed in sorted(tally.rows)]
+        if args.json:
+            tally.print_rest()
+        else:
+            _summarize(ordered, args.seeds or 0, tally.new, perf_counter() - started)
+        if interrupted:
+            print(printable(_how_to_go_on(args, ordered)), file=sys.stderr)
+            return INTERRUPTED
     return Exit[_worst(ordered).name]
 
 
@@ -138,16 +138,6 @@ def _run(args: Namespace, seeds: range, results: Results | None, tally: _Tally) 
         except KeyboardInterrupt:
             return True
     return False
-
-
-@contextmanager
-def termination_interrupts() -> Iterator[None]:
-    """Treat SIGTERM like Ctrl-C, so that terminating a campaign stops its workers and saves its results."""
-    before = signal.signal(signal.SIGTERM, signal.default_int_handler)
-    try:
-        yield
-    finally:
-        signal.signal(signal.SIGTERM, before)
 
 
 def _how_to_go_on(args: Namespace, rows: list[Row]) -> str:

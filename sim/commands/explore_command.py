@@ -16,8 +16,9 @@ from rich.text import Text
 from refjs.terminal import Progress, make_console, printable
 from refjs.types.rng import Rng
 from sim.bad_input import BadInputError
+from sim.campaigns.pool import termination_interrupts
 from sim.checkers.verdict import SEVERITY, Exit, Kind
-from sim.commands.campaign_command import INTERRUPTED, termination_interrupts
+from sim.commands.campaign_command import INTERRUPTED
 from sim.commands.verdict_table import COLORS
 from sim.exploration.corpus import Corpus
 from sim.exploration.search import Execution, explore, plans, runnable

@@ -5,10 +5,9 @@ from __future__ import annotations
 import re
 from collections import deque
 from collections.abc import Callable, Generator, Iterator, Sequence
-from concurrent.futures import FIRST_COMPLETED, Future, ProcessPoolExecutor, wait
 from dataclasses import replace as replace_record
+from functools import partial
 from itertools import islice
-from multiprocessing import get_context
 from os import cpu_count
 from time import process_time
 from typing import Final, final
@@ -18,7 +17,7 @@ from msgspec.structs import replace
 
 from refjs.core_build import COMPILED
 from refjs.types.rng import Rng
-from sim.campaigns.runner import begin_process, interrupts_held, interrupts_ignored
+from sim.campaigns.pool import Pool
 from sim.checkers.verdict import Kind
 from sim.conformance_pass import the_round
 from sim.exploration.corpus import Corpus
@@ -129,27 +128,22 @@ def explore(
     Closing the generator ends the exploration. By default, the exploration uses one process per core.
     """
     known: set[str] = set()
-    pool = ProcessPoolExecutor(jobs, mp_context=get_context("spawn"), initializer=begin_process)
-    try:
-        with interrupts_held():
-            tasks = {_submitted(pool, playing, next(generated)) for _ in range(_AHEAD * _processes(jobs))}
+    with Pool[bytes](jobs) as pool:
+        for _ in range(_AHEAD * _processes(jobs)):
+            _submit(pool, playing, next(generated))
         while True:
-            done, tasks = wait(tasks, return_when=FIRST_COMPLETED)
-            for task in done:
-                execution = msgspec.json.decode(task.result(), type=Execution)
-                if not execution.is_smallest:
-                    execution = replace(
-                        execution, new=corpus.add(execution.plan, execution.coverage, execution.cpu_seconds)
-                    )
-                    tasks.add(_submitted(pool, playing, next(generated)))
-                    if execution.failed and execution.signature not in known:
-                        known.add(execution.signature)
-                        execution = replace(execution, is_new_failure=True)
-                        tasks.update([_submitted(pool, smallest, execution.plan)] if shrinks else [])
-                yield execution
-    finally:
-        with interrupts_ignored():
-            pool.shutdown(cancel_futures=True)
+            execution = msgspec.json.decode(pool.next_result(), type=Execution)
+            if not execution.is_smallest:
+                execution = replace(
+                    execution, new=corpus.add(execution.plan, execution.coverage, execution.cpu_seconds)
+                )
+                _submit(pool, playing, next(generated))
+                if execution.failed and execution.signature not in known:
+                    known.add(execution.signature)
+                    execution = replace(execution, is_new_failure=True)
+                    if shrinks:
+                        _submit(pool, smallest, execution.plan)
+            yield execution
 
 
 def _again(plan: Plan) -> Run:
@@ -169,8 +163,8 @@ def _processes(jobs: int | None) -> int:
     return jobs or cpu_count() or 1
 
 
-def _submitted(pool: ProcessPoolExecutor, work: Callable[[Plan], Execution], plan: Plan) -> Future[bytes]:
-    return pool.submit(_encoded, work, msgspec.json.encode(plan))
+def _submit(pool: Pool[bytes], work: Callable[[Plan], Execution], plan: Plan) -> None:
+    pool.submit(partial(_encoded, work, msgspec.json.encode(plan)))
 
 
 def _encoded(work: Callable[[Plan], Execution], plan: bytes) -> bytes:

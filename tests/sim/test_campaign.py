@@ -8,16 +8,19 @@ import signal
 import subprocess
 import sys
 from collections.abc import Generator
+from concurrent.futures import wait
 from contextlib import suppress
 from multiprocessing import active_children
 from pathlib import Path
 from threading import Event, Thread
 from time import sleep
+from types import FrameType
 
 import pytest
 
 from refjs.cli.main import main
 from sim.analysis.waits import waits
+from sim.campaigns.pool import termination_interrupts
 from sim.campaigns.results import BadResultsError, Results, Row, code_digest
 from sim.campaigns.runner import NoClusterError, campaign, play
 from sim.checkers.verdict import Kind
@@ -162,6 +165,44 @@ def test_workers_leave_interrupts_to_whoever_started_them(capfd: pytest.CaptureF
     assert sorted(row.seed for row in rows) == [0, 1]
     assert struck
     assert capfd.readouterr().err == ""
+
+
+def test_no_interrupt_is_raised_while_a_lock_of_the_pool_may_be_held() -> None:
+    """An interrupt inside ``concurrent.futures`` can leave a future locked, and then the pool never shuts down."""
+    exposed: set[str] = set()
+
+    def watch(frame: FrameType, event: str, _argument: object) -> None:
+        is_in_a_future = event == "call" and frame.f_code.co_filename == wait.__code__.co_filename
+        if is_in_a_future and signal.getsignal(signal.SIGINT) is signal.default_int_handler:
+            exposed.add(frame.f_code.co_qualname)
+
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)
+    sys.setprofile(watch)
+    try:
+        rows = list(campaign("raft_group", range(1), jobs=2))
+    finally:
+        sys.setprofile(None)
+        signal.signal(signal.SIGINT, before)
+
+    assert len(rows) == 1
+    assert exposed == set()
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_only_the_first_signal_interrupts_a_command(number: signal.Signals) -> None:
+    """A second signal must not interrupt the code that stops the workers and saves the results."""
+    before = signal.signal(signal.SIGINT, signal.default_int_handler)
+    try:
+        with termination_interrupts():
+            with pytest.raises(KeyboardInterrupt):
+                signal.raise_signal(number)
+            signal.raise_signal(signal.SIGINT)
+            signal.raise_signal(signal.SIGTERM)
+        assert signal.getsignal(signal.SIGINT) is signal.default_int_handler
+    except KeyboardInterrupt:
+        pytest.fail("a second signal interrupted the command")
+    finally:
+        signal.signal(signal.SIGINT, before)
 
 
 def test_who_closes_a_campaign_waits_for_nothing_new() -> None:

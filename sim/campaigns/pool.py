@@ -1,0 +1,104 @@
+"""A pool of worker processes that shuts down cleanly whenever Ctrl-C or SIGTERM arrives.
+
+``concurrent.futures`` is not safe against ``KeyboardInterrupt``. An interrupt can leave a future locked, and the pool's
+shutdown then waits for that lock for ever. This module therefore defers signals during every call into the executor.
+"""
+
+from __future__ import annotations
+
+import gc
+import signal
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future, ProcessPoolExecutor
+from contextlib import contextmanager
+from multiprocessing import get_context
+from queue import SimpleQueue
+from threading import current_thread, main_thread
+from typing import Final, Generic, Self, TypeVar, final
+
+from sim.scenarios.scenario import COLLECTIONS
+
+Result = TypeVar("Result")
+_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
+
+
+@final
+class Pool(Generic[Result]):
+    """Runs tasks in ``jobs`` processes, or in one per core. Leaving the block cancels the queued tasks."""
+
+    def __init__(self, jobs: int | None) -> None:
+        self.pending = 0
+        """The number of submitted tasks whose results have not been taken."""
+        self._finished: SimpleQueue[Future[Result]] = SimpleQueue()
+        spawning = get_context("spawn")  # Forking is unsafe while the progress display has threads.
+        self._executor = ProcessPoolExecutor(jobs, mp_context=spawning, initializer=_begin_process)
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        with _handled_by(lambda *_: None):
+            self._executor.shutdown(cancel_futures=True)
+
+    def submit(self, task: Callable[[], Result]) -> None:
+        """Queue ``task``, which must be picklable."""
+        with _deferred():
+            # A worker that is started here inherits the signal mask, so it never receives SIGINT.
+            before = signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGINT})
+            try:
+                self._executor.submit(task).add_done_callback(self._finished.put)
+                self.pending += 1
+            finally:
+                signal.pthread_sigmask(signal.SIG_SETMASK, before)
+
+    def next_result(self) -> Result:
+        """Wait until a task finishes, and return its result or raise its exception."""
+        future = self._finished.get()  # SimpleQueue is written in C, so it is safe to interrupt.
+        with _deferred():
+            self.pending -= 1
+            return future.result()
+
+
+@contextmanager
+def termination_interrupts() -> Iterator[None]:
+    """Treat SIGTERM like Ctrl-C, and ignore both after the first one, so that a command can save its results."""
+    received: list[int] = []
+
+    def interrupt(number: int, _frame: object) -> None:
+        received.append(number)
+        if len(received) == 1:
+            raise KeyboardInterrupt
+
+    with _handled_by(interrupt):
+        yield
+
+
+@contextmanager
+def _deferred() -> Iterator[None]:
+    """Deliver SIGINT and SIGTERM after the block. A signal mask is not enough, because it covers only one thread."""
+    received: list[int] = []
+    try:
+        with _handled_by(lambda number, _frame: received.append(number)):
+            yield
+    finally:
+        if received:
+            signal.raise_signal(received[0])
+
+
+@contextmanager
+def _handled_by(handler: Callable[[int, object], None]) -> Iterator[None]:
+    """Install ``handler`` for SIGINT and SIGTERM, unless a signal is ignored. Only the main thread runs handlers."""
+    numbers = _SIGNALS if current_thread() is main_thread() else ()
+    before = {number: old for number in numbers if (old := signal.getsignal(number)) not in (signal.SIG_IGN, None)}
+    try:
+        for number in before:
+            signal.signal(number, handler)
+        yield
+    finally:
+        for number, old in before.items():
+            signal.signal(number, old)
+
+
+def _begin_process() -> None:
+    """Initialize a worker process so that it collects garbage less often."""
+    gc.set_threshold(*COLLECTIONS)
