@@ -119,7 +119,9 @@ class Administrator:
     def _begin(self, subject: str, body: bytes) -> int:
         """Record a request in the history, and return its operation number."""
         operation = self._app.history.number()
-        record = record_of(self._app.world.now, self._session.name, operation, subject, body)
+        record = record_of(
+            self._app.world.now, self._session.name, operation, subject, body, epoch_ns=self._app.epoch_ns
+        )
         assert record is not None, "the administrator must send only requests that the history can record"
         self._app.history.add(record)
         return operation

@@ -13,6 +13,7 @@ from sim.clients.session import Dialer, Session
 from sim.histories.history import History
 from sim.histories.records import Mark, Marked, Reanswered
 from sim.world.scheduler import Scheduler
+from sim.world.world import EPOCH_NS
 
 API_TIMEOUT_NS: Final[Nanos] = 5 * SECOND
 RETRY_NS: Final[Nanos] = 250 * MILLISECOND
@@ -48,6 +49,8 @@ class Application:
     servers: tuple[str, ...]
     operator: Operator | None = None
     """Controls the simulated servers. The value is ``None`` if the clients connect to real servers."""
+    epoch_ns: Nanos = EPOCH_NS
+    """The wall-clock time at the start of the run."""
 
     def session(self, name: str, ready: Callable[[], None], first: int = 0) -> Session:
         """Return a new session that first connects to the server at index ``first``."""

@@ -19,7 +19,6 @@ from sim.clients.session import Answer, NoAnswer, no_responders
 from sim.histories.records import AckConfirmed, Acked, Completed, Delivered, Outcome
 from sim.histories.response import Response, read_response
 from sim.plans.actions import Ids, Publish, Pull
-from sim.world.world import EPOCH_NS
 
 PUBLISH_TIMEOUT_NS: Final[Nanos] = 2 * SECOND
 GIVE_UP_NS: Final[Nanos] = 30 * SECOND
@@ -215,12 +214,12 @@ class AckMetadata(NamedTuple):
     """The time at which the message was stored, in nanoseconds since the start of the run."""
 
 
-def read_ack_metadata(subject: Subject) -> AckMetadata:
-    """Parse the message metadata from an ack subject (CON-ACK-001)."""
+def read_ack_metadata(subject: Subject, epoch_ns: Nanos) -> AckMetadata:
+    """Parse the message metadata from an ack subject (CON-ACK-001) of a run that started at ``epoch_ns``."""
     tokens = subject.split(b".")
     first = 4 if len(tokens) == _ACK_TOKENS_OLD else 6
     delivery, seq, consumer_seq, stored, pending = map(int, tokens[first : first + 5])
-    return AckMetadata(delivery, seq, consumer_seq, pending, stored - EPOCH_NS)
+    return AckMetadata(delivery, seq, consumer_seq, pending, stored - epoch_ns)
 
 
 def read_ack_subject(subject: Subject) -> tuple[int, Seq, Seq]:

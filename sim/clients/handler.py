@@ -84,7 +84,7 @@ class Handler:
         if not message.reply.startswith(ACK_PREFIX):
             self._on_status(message)
             return
-        metadata = read_ack_metadata(message.reply)
+        metadata = read_ack_metadata(message.reply, self._app.epoch_ns)
         details = message.payload.decode(), metadata.consumer_seq, self._puller.asked, metadata.pending, metadata.stored
         self._app.history.add(Delivered(now, client, self._consumer, metadata.seq, metadata.delivery, *details))
         self._free_at = max(now, self._free_at) + self._action.work_ms * MILLISECOND

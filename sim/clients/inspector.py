@@ -15,7 +15,6 @@ from sim.clients.application import API_TIMEOUT_NS, Application
 from sim.clients.session import Answer, NoAnswer, no_responders
 from sim.histories.records import ConsumerInfoSeen, ConsumerTerms, StreamInfoSeen, StreamTerms
 from sim.plans.actions import Inspect
-from sim.world.world import EPOCH_NS
 
 
 @final
@@ -124,8 +123,8 @@ class Inspector:
             state.num_deleted,
             state.num_subjects,
             state.consumer_count,
-            _when(state.first_ts),
-            _when(state.last_ts),
+            _when(state.first_ts, self._app.epoch_ns),
+            _when(state.last_ts, self._app.epoch_ns),
             info.config,
         )
         self._app.history.add(reported)
@@ -158,6 +157,6 @@ class Inspector:
         return answer.payload if isinstance(answer, MsgReceived) and not no_responders(answer) else b"{}"
 
 
-def _when(text: str) -> Nanos:
+def _when(text: str, epoch_ns: Nanos) -> Nanos:
     """Convert a message timestamp to nanoseconds since the start of the run, or return 0 if it is empty."""
-    return max(0, parse_time(text) - EPOCH_NS) if text else 0
+    return max(0, parse_time(text) - epoch_ns) if text else 0

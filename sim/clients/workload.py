@@ -63,7 +63,6 @@ from sim.plans.actions import (
     clients_of,
 )
 from sim.plans.plan import BadPlanError
-from sim.world.world import EPOCH_NS
 
 if TYPE_CHECKING:
     from sim.clients.script_player import ScriptPlayer
@@ -244,7 +243,7 @@ class Workload:
                 subject, request = _consumer_request(action, self._config_of(action) | action.config)
                 self._order(subject, request | {"action": "update"})
             case PauseConsumer():
-                until = format_time(self._app.world.now + EPOCH_NS + action.lasting_ms * MILLISECOND)
+                until = format_time(self._app.world.now + self._app.epoch_ns + action.lasting_ms * MILLISECOND)
                 pause: dict[str, object] = {"pause_until": until} if action.lasting_ms else {}
                 self._order(f"CONSUMER.PAUSE.{action.stream}.{action.consumer}", pause)
             case Delete():

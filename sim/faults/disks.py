@@ -101,7 +101,7 @@ class LostDisk(FaultBase, tag="lost_disk", frozen=True):
         hosts = context.resolve([self.target])
         for host in hosts:
             context.cut_power(host, Fate.LOST, self)
-            host.disk.wipe()
+            host.files.wipe()
             context.history.mark(Mark.WIPED, host.name)
         return partial(context.bring_back, hosts, self)
 
@@ -128,7 +128,7 @@ class BitFlips(FaultBase, tag="bit_flips", frozen=True):
         hosts = context.running([self.target])
         for host in hosts:
             context.kill(host, self)
-            names = (flip_last_bits if self.last else flip_bits)(host.disk, context.rng, self.files, self.bits)
+            names = (flip_last_bits if self.last else flip_bits)(host.files, context.rng, self.files, self.bits)
             context.record_injected([host], f"bits flipped in {len(names)} files")
         return partial(context.bring_back, hosts, self)
 
@@ -151,7 +151,7 @@ class Truncation(FaultBase, tag="truncation", frozen=True):
         hosts = context.running([self.target])
         for host in hosts:
             context.kill(host, self)
-            names = cut_short(host.disk, context.rng, self.files, self.bytes_max)
+            names = cut_short(host.files, context.rng, self.files, self.bytes_max)
             context.record_injected([host], f"{len(names)} files truncated")
         return partial(context.bring_back, hosts, self)
 
@@ -173,12 +173,12 @@ class StaleRestore(FaultBase, tag="stale_restore", frozen=True):
         return f"{self.target} is restarted with a stale block in each of its {_FILES[self.files]}"
 
     def inject(self, context: FaultContext) -> Heal:
-        pieces = [(host, remember(host.disk, context.rng, self.files)) for host in context.running([self.target])]
+        pieces = [(host, remember(host.files, context.rng, self.files)) for host in context.running([self.target])]
 
         def heal() -> None:
             for host, old in pieces:
                 context.kill(host, self)
-                changed = bring_back(host.disk, old)
+                changed = bring_back(host.files, old)
                 context.record_injected([host], f"{_STALE} in {len(changed)} files")
                 context.bring_back([host], self)
 

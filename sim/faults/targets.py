@@ -21,6 +21,7 @@ from sim.histories.records import Mark, Outcome
 from sim.limits import Millis
 from sim.world.clock import Clock
 from sim.world.disk import Fate, SimDisk
+from sim.world.disk_corruption import Files
 from sim.world.network import Network, Pair, both_ways
 from sim.world.releases import Release
 from sim.world.server import ProcessState
@@ -60,6 +61,10 @@ class Host(Protocol):
     @property
     def disk(self) -> SimDisk:
         """The server's simulated disk."""
+
+    @property
+    def files(self) -> Files:
+        """The server's stored files."""
 
     @property
     def clock(self) -> Clock:

@@ -31,8 +31,8 @@ class Began(msgspec.Struct, frozen=True, tag="began", omit_defaults=True):
     """The first record of a history, which identifies the run and lists its servers, clients and consumers.
 
     Consumers are named ``stream/consumer``. The ``plan`` field holds the plan from which a simulated run can be
-    reproduced (see ``plan_of``). A history recorded from a real system has no simulation plan. ``tags`` holds each
-    server's placement tags.
+    reproduced (see ``plan_of``). ``tags`` holds each server's placement tags. ``real`` is true if the plan was played
+    against real processes, whose leadership changes are sampled and therefore recorded late.
     """
 
     scenario: str
@@ -42,6 +42,7 @@ class Began(msgspec.Struct, frozen=True, tag="began", omit_defaults=True):
     consumers: tuple[str, ...] = ()
     plan: dict[str, object] = {}
     tags: dict[str, tuple[str, ...]] = {}
+    real: bool = False
 
 
 @final
@@ -722,14 +723,14 @@ class AppRan(msgspec.Struct, frozen=True, tag="application", omit_defaults=True)
 
 @final
 class Failed(msgspec.Struct, frozen=True, tag="failed", omit_defaults=True):
-    """A simulated run could not complete its work.
+    """A run could not complete its work.
 
     The ``what`` field gives the cause of the failure. The cause is ``time`` if simulated time stopped advancing,
-    ``core`` if the server code failed, or ``clients`` if a client's request never succeeded.
+    ``core`` if the server code failed, ``server`` if a real server exited, or ``clients`` if a request never succeeded.
     """
 
     at: Nanos
-    what: Literal["time", "core", "clients"]
+    what: Literal["time", "core", "server", "clients"]
     findings: tuple[str, ...]
 
 

@@ -69,7 +69,9 @@ def stream_terms(body: bytes) -> StreamTerms:
     return terms if placement is None else msgspec.structs.replace(terms, tags=placement.tags)
 
 
-def record_of(now: Nanos, client: str, operation: int, subject: str, body: bytes) -> Requested | None:
+def record_of(
+    now: Nanos, client: str, operation: int, subject: str, body: bytes, *, epoch_ns: Nanos = EPOCH_NS
+) -> Requested | None:
     """Return the history record for a request, or ``None`` if the request is irrelevant to the checkers."""
     _, _, room, verb, *names = subject.split(".")
     who = now, client, operation
@@ -90,7 +92,7 @@ def record_of(now: Nanos, client: str, operation: int, subject: str, body: bytes
         return Requested(*who, Action.DELETE_CONSUMER, target)
     if verb == "PAUSE":
         pause = msgspec.json.decode(body or b"{}", type=_Pause)
-        until = 0 if pause.pause_until is None else int(pause.pause_until.timestamp()) * SECOND - EPOCH_NS
+        until = 0 if pause.pause_until is None else int(pause.pause_until.timestamp()) * SECOND - epoch_ns
         return Requested(*who, Action.PAUSE if until > now else Action.RESUME, target, until=max(0, until))
     if verb in {"CREATE", "DURABLE"}:
         return Requested(

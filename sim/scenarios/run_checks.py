@@ -9,6 +9,7 @@ from typing import Final, TypeAlias
 from sim.checkers.catalogue import PROPERTY_IDS, check_history
 from sim.checkers.evidence import Bounds, Evidence, collect
 from sim.checkers.lost_messages import ELSEWHERE
+from sim.checkers.stale_reads import P15
 from sim.checkers.verdict import CheckResult, Kind, Verdict, conclude
 from sim.clients.administrator import FLOOR_EVERY_NS
 from sim.clients.puller import LATE_NS
@@ -38,6 +39,7 @@ STANDS: Final = frozenset({"P4", "P5", "P8", "P10", "C5", "C8", "C9", "R2", "R9"
 _RUNS: Final = {
     "time": ("simulated time advances", Kind.STUCK),
     "core": ("the core raises no exception and its assertions hold", Kind.SAFETY),
+    "server": ("no server process exits on its own", Kind.SAFETY),
     "clients": ("the clients' setup requests succeed", Kind.STUCK),
 }
 """The ways in which a simulation run itself can fail, keyed by the names that ``Failed`` records use."""
@@ -47,6 +49,9 @@ _APPLICATION: Final = {
     "stalled": ("the application returns", Kind.LIVENESS),
 }
 """The ways in which a user's application can fail, keyed by the outcomes of an ``AppRan`` record."""
+_NEEDS_EXACT_LEADERSHIP: Final = {"P15": P15}
+"""The properties that cannot be checked on real processes, with their titles."""
+_SAMPLED: Final = "real processes do not report the exact times of leadership changes"
 
 
 CustomChecker: TypeAlias = Callable[[Evidence], Verdict | Iterable[str]]
@@ -69,7 +74,12 @@ def check_run(
         for ran in history.of(AppRan)
         for outcome, (title, kind) in _APPLICATION.items()
     ]
-    return CheckResult((*_check_with_plan(history, properties).verdicts, *own, *failed))
+    began = next(history.of(Began), None)
+    names = tuple(properties)
+    unchecked = [name for name in names if name in _NEEDS_EXACT_LEADERSHIP and began is not None and began.real]
+    own += [conclude(name, _NEEDS_EXACT_LEADERSHIP[name], [], examined=0, note=_SAMPLED) for name in unchecked]
+    checked = _check_with_plan(history, [name for name in names if name not in unchecked])
+    return CheckResult((*checked.verdicts, *own, *failed))
 
 
 def _check_custom(history: History, checker: CustomChecker) -> Verdict:

@@ -7,12 +7,13 @@ file and the offset to corrupt are chosen at random.
 from __future__ import annotations
 
 import re
+from collections.abc import Sequence
 from dataclasses import dataclass
 from enum import StrEnum, unique
-from typing import Final, assert_never, final
+from typing import Final, Protocol, assert_never, final
 
 from refjs.types.rng import Rng
-from sim.world.disk import VOTES, SimDisk
+from sim.world.disk import VOTES
 
 CHUNK: Final = 4096
 """The size in bytes of a disk page, which is the unit in which a fault reverts a file to stale content."""
@@ -41,6 +42,34 @@ class FileClass(StrEnum):
     """The logs and message files of streams."""
 
 
+_NATS_GROUP: Final = r"\$SYS/_js_/%s/(msgs/\d+\.blk|snapshots/.+)"
+_NATS_FILES: Final = {
+    FileClass.VOTES: re.compile(r"\$SYS/_js_/[^/]+/tav\.idx"),
+    FileClass.META: re.compile(_NATS_GROUP % "_meta_"),
+    FileClass.STREAMS: re.compile(_NATS_GROUP % "S-[^/]+" + r"|[^/]+/streams/[^/]+/msgs/\d+\.blk"),
+}
+"""The names of the files of each class in the store of a real nats-server."""
+
+
+class Files(Protocol):
+    """The files of one server, on a simulated disk or in a real store directory."""
+
+    def list(self, prefix: str, /) -> Sequence[str]:
+        """Return the sorted names of the files that start with ``prefix``."""
+
+    def read(self, name: str, /) -> bytes:
+        """Return the content of a file, or empty bytes if the file does not exist."""
+
+    def read_part(self, name: str, at: int, size: int, /) -> bytes:
+        """Return up to ``size`` bytes of a file, starting at offset ``at``."""
+
+    def tamper(self, name: str, data: bytes, /) -> None:
+        """Replace the content of a file."""
+
+    def wipe(self) -> None:
+        """Erase all files."""
+
+
 @final
 @dataclass(frozen=True, slots=True)
 class Piece:
@@ -51,12 +80,12 @@ class Piece:
     data: bytes
 
 
-def files_of(disk: SimDisk, kind: FileClass) -> list[str]:
+def files_of(disk: Files, kind: FileClass) -> list[str]:
     """Return the sorted names of the non-empty files in the category ``kind``."""
     return [name for name in disk.list("") if _belongs(name, kind) and disk.read_part(name, 0, 1)]
 
 
-def flip_bits(disk: SimDisk, rng: Rng, kind: FileClass, bits: int) -> list[str]:
+def flip_bits(disk: Files, rng: Rng, kind: FileClass, bits: int) -> list[str]:
     """Flip ``bits`` random bits in each file of the category ``kind``, and return the file names."""
     names = files_of(disk, kind)
     for name in names:
@@ -64,7 +93,7 @@ def flip_bits(disk: SimDisk, rng: Rng, kind: FileClass, bits: int) -> list[str]:
     return names
 
 
-def flip_last_bits(disk: SimDisk, rng: Rng, kind: FileClass, bits: int) -> list[str]:
+def flip_last_bits(disk: Files, rng: Rng, kind: FileClass, bits: int) -> list[str]:
     """Flip bits near the end of one random file of the category ``kind``, and return the file's name, if any."""
     names = files_of(disk, kind)
     names = [names[rng.below(len(names))]] if names else []
@@ -73,7 +102,7 @@ def flip_last_bits(disk: SimDisk, rng: Rng, kind: FileClass, bits: int) -> list[
     return names
 
 
-def _flip(disk: SimDisk, rng: Rng, name: str, bits: int, last: int = 0) -> None:
+def _flip(disk: Files, rng: Rng, name: str, bits: int, last: int = 0) -> None:
     """Flip random bits in a file. If ``last`` is nonzero, change only the final ``last`` bytes."""
     data = bytearray(disk.read(name))
     begin = max(0, len(data) - last) if last else 0
@@ -83,7 +112,7 @@ def _flip(disk: SimDisk, rng: Rng, name: str, bits: int, last: int = 0) -> None:
     disk.tamper(name, bytes(data))
 
 
-def cut_short(disk: SimDisk, rng: Rng, kind: FileClass, most: int) -> list[str]:
+def cut_short(disk: Files, rng: Rng, kind: FileClass, most: int) -> list[str]:
     """Truncate each file of the category ``kind`` by 1 to ``most`` bytes, and return the file names."""
     names = files_of(disk, kind)
     for name in names:
@@ -92,7 +121,7 @@ def cut_short(disk: SimDisk, rng: Rng, kind: FileClass, most: int) -> list[str]:
     return names
 
 
-def remember(disk: SimDisk, rng: Rng, kind: FileClass) -> list[Piece]:
+def remember(disk: Files, rng: Rng, kind: FileClass) -> list[Piece]:
     """Return a copy of one random page from each file of the category ``kind``."""
     pieces: list[Piece] = []
     for name in files_of(disk, kind):
@@ -102,7 +131,7 @@ def remember(disk: SimDisk, rng: Rng, kind: FileClass) -> list[Piece]:
     return pieces
 
 
-def bring_back(disk: SimDisk, pieces: list[Piece]) -> list[str]:
+def bring_back(disk: Files, pieces: list[Piece]) -> list[str]:
     """Write saved pages back to their original offsets, and return the names of the files that changed."""
     changed: list[str] = []
     for piece in pieces:
@@ -116,6 +145,8 @@ def bring_back(disk: SimDisk, pieces: list[Piece]) -> list[str]:
 
 
 def _belongs(name: str, kind: FileClass) -> bool:
+    if kind in _NATS_FILES and _NATS_FILES[kind].fullmatch(name):
+        return True
     name = _KEY.sub("", name)
     match kind:
         case FileClass.LOGS:

@@ -116,6 +116,11 @@ class Server(Generic[E]):
         self._machine = machine
 
     @property
+    def files(self) -> SimDisk:
+        """The stored files, which faults can corrupt or erase."""
+        return self.disk
+
+    @property
     def generation(self) -> int:
         """The number of times that the server process has terminated."""
         return self._generation
