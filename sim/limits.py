@@ -29,6 +29,8 @@ Text: TypeAlias = Annotated[str, Meta(max_length=PAYLOAD_MAX // 4)]
 NAME: Final = r"^[A-Za-z0-9_-]+\Z"
 TOKEN: Final = r"^[^\x00-\x20\x7f]*\Z"  # noqa: S105 - a pattern, not a password
 LINE: Final = r"^[^\r\n]*\Z"
+INTERVAL: Final = r"^(always|([1-9][0-9]{0,5}(ms|s|m|h)){0,2})\Z"
+SyncInterval: TypeAlias = Annotated[str, Meta(pattern=INTERVAL, max_length=16)]
 Name: TypeAlias = Annotated[str, Meta(pattern=NAME, max_length=255)]
 Token: TypeAlias = Annotated[str, Meta(pattern=TOKEN, max_length=1_000)]
 """A subject or part of a subject, which must be safe to send in a protocol line."""
@@ -38,5 +40,6 @@ PATTERNS: Final = {
     NAME: "a name made of letters, digits, `-` and `_`",
     TOKEN: "text without spaces or control characters",
     LINE: "text without line breaks",
+    INTERVAL: "`always`, or a duration such as `500ms`, `10s` or `1m30s`",
 }
 """A description of the text that each pattern accepts, for use in error messages."""

@@ -23,6 +23,7 @@ SCHEMA: Final = pa.schema(
         ("profile", pa.string()),
         ("waited_ns", pa.int64()),
         ("leaderless_ns", pa.int64()),
+        ("plan", pa.string()),
     ]
 )
 

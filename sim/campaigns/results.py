@@ -23,6 +23,7 @@ from refjs.types.units import Nanos
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import Kind
 from sim.limits import INT64_MAX
+from sim.plans.plan import Plan
 from sim.scenarios.custom import file_of
 from sim.world.releases import Release
 
@@ -31,8 +32,8 @@ LINES: Final = ".jsonl"
 _DIGEST_LENGTH: Final = 12
 _ROW_BEGINS: Final = b'{"scenario":'
 
-Key: TypeAlias = tuple[str, str, int]
-"""Identifies a run by its scenario, imitated release and seed.
+Key: TypeAlias = tuple[str, str, str, int]
+"""Identifies a run by its scenario, imitated release, plan digest and seed.
 
 An empty release name stands for the release that the scenario imitates by default.
 """
@@ -63,11 +64,13 @@ class Row(msgspec.Struct, frozen=True):
     """The longest time that a client waited for the response to a publish."""
     leaderless_ns: Nanos | None = None
     """The longest time that a group had no leader, or None if leaders were not recorded or the run had one server."""
+    plan: str = ""
+    """The digest of the campaign's fixed plan, or an empty string if the seed generated the plan."""
 
     @property
     def key(self) -> Key:
         """The identity of the run. A results file holds one row for each key."""
-        return self.scenario, self.profile or "", self.seed
+        return self.scenario, self.profile or "", self.plan, self.seed
 
 
 @cache
@@ -91,6 +94,14 @@ def code_of(scenario: str) -> str:
     return sha256(code_digest().encode() + file.read_bytes()).hexdigest()[:_DIGEST_LENGTH]
 
 
+def plan_digest(plan: Plan | None) -> str:
+    """Return a digest of a plan without its seed and recorded result, or an empty string if there is no plan."""
+    if plan is None:
+        return ""
+    text = msgspec.structs.replace(plan, seed=None, came_to=None).dump()
+    return sha256(text.encode()).hexdigest()[:_DIGEST_LENGTH]
+
+
 @final
 class Results:
     """A campaign results file. Use the object as a context manager, which finalizes the file on exit."""
@@ -112,12 +123,12 @@ class Results:
         whole, lines = _read_lines(self._journal) if self._journal.exists() else (0, [])
         return whole, {row.key: row for row in [*rows, *lines]}
 
-    def done(self, scenario: str, seeds: range, profile: Release | None = None) -> dict[int, Row]:
-        """Return the stored runs that used the current code and the same release, keyed by seed."""
-        code = code_of(scenario)
-        found = (
-            row for row in self._rows.values() if (row.scenario, row.profile, row.code) == (scenario, profile, code)
-        )
+    def done(
+        self, scenario: str, seeds: range, profile: Release | None = None, plan: Plan | None = None
+    ) -> dict[int, Row]:
+        """Return the stored runs that used the current code, the same release and the same plan, keyed by seed."""
+        wanted = scenario, profile, plan_digest(plan), code_of(scenario)
+        found = (row for row in self._rows.values() if (row.scenario, row.profile, row.plan, row.code) == wanted)
         return {row.seed: row for row in sorted(found, key=lambda row: row.seed) if row.seed in seeds}
 
     def check_seeds(self, seeds: range) -> None:

@@ -6,7 +6,7 @@ completes, and an interrupt does not discard completed results.
 
 from __future__ import annotations
 
-from collections.abc import Generator, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterator, Sequence
 from functools import partial
 from importlib import import_module
 from itertools import islice
@@ -16,9 +16,10 @@ from refjs.lazy_names import missing_extra
 from sim.analysis.waits import waits
 from sim.bad_input import BadInputError
 from sim.campaigns.pool import Pool
-from sim.campaigns.results import Row, code_of
+from sim.campaigns.results import Row, code_of, plan_digest
+from sim.plans.plan import Plan
 from sim.scenarios.registry import scenario_named
-from sim.scenarios.scenario import collect_garbage, generate_plan, infrequent_gc, run
+from sim.scenarios.scenario import collect_garbage, complete, generate_plan, infrequent_gc, run, with_profile
 from sim.world.releases import Release
 
 _QUEUED_MAX: Final = 4_096
@@ -29,11 +30,15 @@ class NoClusterError(BadInputError):
     """No usable Dask cluster is available for the campaign. The error message is one sentence."""
 
 
-def play(name: str, seed: int, profile: Release | None = None) -> Row:
-    """Run one seed of the named scenario. If ``profile`` is given, the servers imitate that release."""
+def play(name: str, seed: int, profile: Release | None = None, plan: Plan | None = None) -> Row:
+    """Run one seed of the named scenario. If ``profile`` is given, the servers imitate that release.
+
+    If ``plan`` is given, the seed determines only the random delays.
+    """
     scenario = scenario_named(name)
     collect_garbage()
-    outcome = run(scenario, seed, generate_plan(scenario, seed, profile))
+    chosen = generate_plan(scenario, seed) if plan is None else complete(scenario, seed, plan)
+    outcome = run(scenario, seed, with_profile(chosen, profile))
     waited = waits(outcome.history)
     bad = [verdict for verdict in outcome.result.verdicts if not verdict.ok]
     return Row(
@@ -50,6 +55,7 @@ def play(name: str, seed: int, profile: Release | None = None) -> Row:
         code=code_of(name),
         waited_ns=waited.client_ns,
         leaderless_ns=waited.leaderless_ns,
+        plan=plan_digest(plan),
     )
 
 
@@ -60,35 +66,37 @@ def campaign(
     profile: Release | None = None,
     jobs: int | None = None,
     scheduler: str = "",
+    plan: Plan | None = None,
 ) -> Generator[Row, None, None]:
     """Run every seed and yield the results in completion order. Closing the generator cancels the remaining runs.
 
     ``profile`` is the release that the servers imitate, or None for the scenario's default. ``jobs`` is the number of
     processes, or None for one process per core. If ``scheduler`` is set, the runs execute on the Dask cluster at that
-    address. Raises ``NoClusterError`` if the Dask cluster is unusable.
+    address. Raises ``NoClusterError`` if the Dask cluster is unusable. If ``plan`` is given, every seed runs that plan.
     """
+    play_seed = partial(play, name, profile=profile, plan=plan)
     if scheduler:
         try:
             cluster = import_module("sim.campaigns.dask_cluster")
         except ModuleNotFoundError as error:
             raise NoClusterError(missing_extra("a Dask cluster", "campaign")) from error
         try:
-            yield from cluster.on_cluster(partial(play, name, profile=profile), seeds, scheduler)
+            yield from cluster.on_cluster(play_seed, seeds, scheduler)
         except ConnectionError as error:
             raise NoClusterError(str(error)) from error
     elif jobs == 1:
         with infrequent_gc():
-            yield from (play(name, seed, profile) for seed in seeds)
+            yield from map(play_seed, seeds)
     else:
-        yield from _on_this_machine(name, seeds, profile, jobs)
+        yield from _on_this_machine(play_seed, seeds, jobs)
 
 
-def _on_this_machine(name: str, seeds: Sequence[int], profile: Release | None, jobs: int | None) -> Iterator[Row]:
+def _on_this_machine(play_seed: Callable[[int], Row], seeds: Sequence[int], jobs: int | None) -> Iterator[Row]:
     remaining = iter(seeds)
     with Pool[Row](jobs) as pool:
         while True:
             for seed in islice(remaining, _QUEUED_MAX - pool.pending):
-                pool.submit(partial(play, name, seed, profile))
+                pool.submit(partial(play_seed, seed))
             if not pool.pending:
                 return
             yield pool.next_result()

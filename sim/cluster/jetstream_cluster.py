@@ -51,6 +51,7 @@ from refjs.raft.messages import Members, Snapshot
 from refjs.raft.node import Raft
 from refjs.raft.state import Role
 from refjs.replica.replica import Replica
+from refjs.types.config import StorageKind
 from refjs.types.log_line import LogLine
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND, SECOND, Nanos, ServerId
@@ -63,7 +64,7 @@ from sim.cluster.console import Console
 from sim.cluster.deployment import Port, Served
 from sim.cluster.faulty_logs import prepare
 from sim.cluster.faulty_replicas import forget_deliveries, known_streams, take_late
-from sim.cluster.profiles import PROFILES, SAFE, KnownBug, Profile
+from sim.cluster.profiles import SAFE, KnownBug, Profile, ServerProfiles
 from sim.cluster.raft_observer import RaftObserver, Seen
 from sim.cluster.read_batching import gathered
 from sim.faults.targets import Reply
@@ -241,6 +242,9 @@ class _Machine(Machine[NodeEvent]):
         if not power:
             self._cluster.hang_up(self._server.name)
         if self.node is not None:
+            for group, state in _states(self.node) if self._cluster.volatile_memory else []:
+                if isinstance(state, Replica) and state.stream.config.storage is StorageKind.MEMORY:
+                    self._server.disk.discard(f"{group.name}/")
             self.node.end()
         self.node = None
         self._followed = 0
@@ -470,8 +474,9 @@ class JetStreamCluster(Served):
         self.observer.on_commit.append(self.auditor.commit)
         self._routes_end = setup.routes_end
         profile = profile if rules is None else replace(profile, rules=rules)
-        self._profile = PROFILES[setup.profile] if setup.profile else profile
-        self.profiles: dict[str, Profile] = {}
+        self.profiles = ServerProfiles(setup, profile)
+        self.volatile_memory = False
+        """Whether a server loses the Raft logs of its memory streams when its process ends, as nats-server does."""
         self.tags = setup.tags
         self.compact_every = setup.snapshot_entries or compact_every
         self.retained = setup.snapshot_entries // 2
@@ -541,6 +546,7 @@ class JetStreamCluster(Served):
         """Change the configuration of a server."""
         if isinstance(settings, AccountSettings):
             self._account = settings
+        self.profiles.configure(self._servers[server].disk, settings)
         reloaded = self._machines[server].configuration.change(settings)
         if reloaded is not None:
             self._servers[server].receive(reloaded)
@@ -611,8 +617,7 @@ class JetStreamCluster(Served):
 
     def reinstall(self, server: str, release: Release) -> None:
         """Make a server emulate a different server release."""
-        self.profiles[server] = PROFILES[release]
-        self._servers[server].disk.adopt(PROFILES[release].disk_behaviour)
+        self.profiles.install(self._servers[server].disk, release)
 
     def observe(self) -> None:
         """Record and audit the final state of every running server."""
@@ -691,7 +696,6 @@ class JetStreamCluster(Served):
             _send(link, event)
 
     def _build(self, world: World, name: str) -> None:
-        self.profiles[name] = self._profile
         rng = world.stream(f"server {name}")
         clock = Clock(rng.between(-_CLOCK_ERROR_NS, _CLOCK_ERROR_NS), rng.between(-200, 200))
         disk = SimDisk(world, rng.split(), disk_behaviour=self.profiles[name].disk_behaviour)

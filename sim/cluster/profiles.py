@@ -21,8 +21,11 @@ from typing import Final, final
 
 from refjs.raft.config import RaftRules
 from refjs.testing.durations import Duration, nanoseconds
-from refjs.types.units import MINUTE
-from sim.world.disk import DiskBehaviour
+from refjs.types.units import MILLISECOND, MINUTE, Nanos
+from sim.world.disk import DiskBehaviour, SimDisk
+from sim.world.releases import Release
+from sim.world.settings import ServerSettings, Settings
+from sim.world.setup import Setup
 
 
 @unique
@@ -97,6 +100,14 @@ class Profile:
         rules = replace(self.rules, ack_before_sync=every_ns > 0)
         return replace(self, rules=rules, disk_behaviour=DiskBehaviour(sync_every_ns=every_ns))
 
+    def configured(self, sync_interval: Nanos | None) -> Profile:
+        """Return the behaviour of this release with the setting ``sync_interval``, or with its default if that is None.
+
+        refjs fsyncs every Raft entry before it acknowledges the entry, whatever the setting is.
+        """
+        is_refjs = self.name == Release.SAFE and not self.disk_behaviour.sync_every_ns
+        return self if sync_interval is None or is_refjs else self.syncing(sync_interval)
+
 
 SAFE: Final = Profile()
 NATS_2_15: Final = Profile(
@@ -148,3 +159,36 @@ PROFILES: Final[Mapping[str, Profile]] = {
     profile.name: profile for profile in (SAFE, NATS_2_15, NATS_2_12_1, NATS_2_10_22, NATS_2_10_21)
 }
 """All profiles keyed by name, ordered from newest to oldest."""
+
+
+@final
+class ServerProfiles:
+    """The current profile of each server, which depends on its release and on its ``sync_interval``."""
+
+    def __init__(self, setup: Setup, default: Profile) -> None:
+        """Start every server with the release that ``setup`` names, or with ``default`` if it names none."""
+        self._first = PROFILES[setup.profile] if setup.profile else default
+        self._sync_interval = setup.sync_interval_ns
+        self._initial = self._first.configured(self._sync_interval)
+        self._releases: dict[str, Profile] = {}
+        self._reconfigured: dict[str, Nanos] = {}
+        self._current: dict[str, Profile] = {}
+
+    def __getitem__(self, server: str) -> Profile:
+        return self._current.get(server, self._initial)
+
+    def install(self, disk: SimDisk, release: Release) -> None:
+        """Change the release of the server that owns ``disk``. The server keeps its ``sync_interval``."""
+        self._releases[disk.server] = PROFILES[release]
+        self._update(disk)
+
+    def configure(self, disk: SimDisk, settings: Settings) -> None:
+        """Apply the ``sync_interval`` in ``settings``, if any, to the server that owns ``disk``."""
+        if isinstance(settings, ServerSettings):
+            self._reconfigured[disk.server] = settings.sync_interval_ms * MILLISECOND
+            self._update(disk)
+
+    def _update(self, disk: SimDisk) -> None:
+        interval = self._reconfigured.get(disk.server) or self._sync_interval
+        profile = self._current[disk.server] = self._releases.get(disk.server, self._first).configured(interval)
+        disk.adopt(profile.disk_behaviour)

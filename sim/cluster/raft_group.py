@@ -23,7 +23,7 @@ from refjs.types.units import MILLISECOND, SECOND, Nanos, ServerId
 from sim.checkers.online.replica_audit import disk_of
 from sim.cluster.faulty_logs import prepare
 from sim.cluster.faulty_replicas import BuggyReplica
-from sim.cluster.profiles import PROFILES, SAFE, Profile
+from sim.cluster.profiles import SAFE, Profile, ServerProfiles
 from sim.cluster.raft_observer import RaftObserver, Seen
 from sim.histories.history import History
 from sim.histories.records import Mark, Observed, Outcome, Unequal
@@ -82,10 +82,13 @@ class _Machine(Machine[Event]):
         careful = profile.cautious
         me = ServerId(self._server.name)
         config = RaftConfig(me, group.peers, rules=profile.rules, prevote=careful, sticky=careful)
+        config = replace(config, retain_entries=group.setup.snapshot_entries // 2 or config.retain_entries)
         if group.tuning is not None:
             config = replace(group.tuning, me=me, peers=group.peers, rules=profile.rules)
         if profile.contested:
             config = replace(config, election_min=2 * SECOND, election_max=2 * SECOND + _CLOSE_NS)
+        config = _with_setup(config, group.setup)
+        profile = replace(profile, compact_every=group.setup.snapshot_entries or profile.compact_every)
         prepare(disk, GROUP, group.peers, profile)
         self.audit()
         rng = self._rng.split()
@@ -200,7 +203,8 @@ class RaftGroup:
         self.observer = RaftObserver(history, world.cues, asserts=tuning is not None)
         self.wanted: tuple[ServerId, ...] = ()
         profile = profile if rules is None else replace(profile, rules=rules)
-        self.profiles = dict.fromkeys(setup.server_names, PROFILES[setup.profile] if setup.profile else profile)
+        self.profiles = ServerProfiles(setup, profile)
+        self.setup = setup
         self.peers = tuple(sorted(ServerId(name) for name in setup.server_names))
         self.servers: dict[str, Server[Event]] = {}
         self.machines: dict[str, _Machine] = {}
@@ -250,12 +254,12 @@ class RaftGroup:
         self.servers[server].receive(Ordered(retiring=True))
 
     def configure(self, server: str, settings: Settings) -> None:
-        """Do nothing, because a Raft-only deployment has no server settings."""
+        """Apply the ``sync_interval``, which is the only server setting of a Raft-only deployment."""
+        self.profiles.configure(self.servers[server].disk, settings)
 
     def reinstall(self, server: str, release: Release) -> None:
         """Make a server emulate a different server release."""
-        self.profiles[server] = PROFILES[release]
-        self.servers[server].disk.adopt(PROFILES[release].disk_behaviour)
+        self.profiles.install(self.servers[server].disk, release)
 
     def start(self) -> None:
         """Start the servers and schedule the proposers, which retry until a leader is elected."""
@@ -384,6 +388,18 @@ class Proposer:
 
     def _next(self) -> str:
         return self._servers[(self._servers.index(self._target) + 1) % len(self._servers)]
+
+
+def _with_setup(config: RaftConfig, setup: Setup) -> RaftConfig:
+    """Return ``config`` with the timeouts and the snapshot chunk size that a plan's setup asks for."""
+    quicker = setup.quicker or 1
+    return replace(
+        config,
+        election_min=config.election_min // quicker,
+        election_max=config.election_max // quicker,
+        heartbeat=config.heartbeat // quicker,
+        snapshot_part=setup.snapshot_part or config.snapshot_part,
+    )
 
 
 def _appending(action: Action) -> Publish:

@@ -35,9 +35,10 @@ from sim.checkers.online.replica_audit import Auditor, Promises, Store, promises
 from sim.cluster import final_state
 from sim.cluster.configuration import Configuration
 from sim.cluster.deployment import Port, Served
-from sim.cluster.profiles import PROFILES
+from sim.cluster.profiles import SAFE, ServerProfiles
 from sim.histories.history import History
 from sim.plans.actions import Action
+from sim.plans.plan import BadPlanError
 from sim.world.clock import Clock
 from sim.world.disk import SimDisk
 from sim.world.network import MILLION, Network
@@ -69,6 +70,8 @@ class _Machine(Machine[Event]):
         self._last_promises: dict[str, Promises] = {}
         """For each stream, the state that had been confirmed to clients when the stream was last inspected."""
         self._sync_always = sync_always
+        self.sync_interval: Nanos = 0
+        """The interval of the server's periodic fsync, or 0 for the default."""
         self._incremental = incremental
         self.port = Port(server)
         self.configuration = Configuration()
@@ -83,7 +86,10 @@ class _Machine(Machine[Event]):
         self.port.without_power = False
         self._steps, self._last_promises = 0, {}
         options = self.configuration.options(self._server.name)
-        options.sync_always, options.incremental = self._sync_always, self._incremental
+        options.sync_always = self._sync_always and not self._server.disk.is_lax
+        options.incremental = self._incremental
+        if self.sync_interval and not self.configuration.server.sync_interval_ms:
+            options.sync_interval = self.sync_interval
         self.broker = Broker(options, now=now, seed=self._rng.next64(), disk=self._store.disk, keys=self._store.keys)
 
     def step(self, event: Event, now: Nanos) -> None:
@@ -186,15 +192,20 @@ class StandaloneServer(Served):
         incremental: bool = False,
     ) -> None:
         super().__init__(world, network, history, setup, actions)
+        if setup.servers != 1:
+            raise BadPlanError("this scenario runs one standalone server; set `servers: 1` in the plan's setup")
         (name,) = setup.server_names
         rng = world.stream(f"server {name}")
         self._server: Server[Event] = Server(world, name, clock=Clock(0, 0), disk=SimDisk(world, rng.split()))
         self._auditor = Auditor(history)
+        self._profiles = ServerProfiles(setup, SAFE)
+        if setup.sync_interval:
+            sync_always = setup.sync_interval_ns == 0
         self._machine = _Machine(self._server, rng, self._auditor, sync_always=sync_always, incremental=incremental)
+        self._machine.sync_interval = setup.sync_interval_ns or 0
         self._machine.give_up = self._restart
         self._server.install(self._machine)
-        if setup.profile:
-            self.reinstall(name, setup.profile)
+        self._server.disk.adopt(self._profiles[name].disk_behaviour)
 
     def _restart(self) -> None:
         """Kill the server and restart it after a short delay, as a process supervisor would."""
@@ -229,6 +240,7 @@ class StandaloneServer(Served):
     def configure(self, server: str, settings: Settings) -> None:
         """Change the configuration of the server."""
         assert server == self._server.name
+        self._profiles.configure(self._server.disk, settings)
         reloaded = self._machine.configuration.change(settings)
         if reloaded is not None:
             self._server.receive(reloaded)
@@ -236,7 +248,7 @@ class StandaloneServer(Served):
     def reinstall(self, server: str, release: Release) -> None:
         """Emulate the disk behaviour of another release. A standalone server ignores the release's Raft settings."""
         assert server == self._server.name
-        self._server.disk.adopt(PROFILES[release].disk_behaviour)
+        self._profiles.install(self._server.disk, release)
 
     def observe(self) -> None:
         """Record the server's final state, and check its invariants."""

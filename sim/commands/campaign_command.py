@@ -21,8 +21,11 @@ from sim.campaigns.results import Results, Row
 from sim.campaigns.runner import campaign
 from sim.checkers.verdict import SEVERITY, Exit, Kind, seconds
 from sim.commands.verdict_table import COLORS
+from sim.plans.plan import BadPlanError, Plan, load_plan
 from sim.scenarios.custom import file_of
+from sim.scenarios.ignored_settings import print_ignored_settings
 from sim.scenarios.registry import scenario_named
+from sim.scenarios.scenario import complete, with_profile
 from sim.wording import counted
 from sim.world.releases import Release
 
@@ -35,21 +38,33 @@ _NO_FAILURES: Final = (Kind.OK, Kind.ALLOWED_LOSS)
 
 def run_campaign(args: Namespace) -> int:
     """Run the seeds that have no saved result yet, and return the exit code of the worst verdict."""
-    scenario_named(args.scenario)
+    plan = _load_plan(args)
     results = Results(args.out) if args.out else None
     tally = _Tally(args)
     started = perf_counter()
     with termination_interrupts():
-        interrupted = any(_run(args, seeds, results, tally) for seeds in _batches(args, tally))
+        interrupted = any(_run(args, plan, seeds, results, tally) for seeds in _batches(args, tally))
         ordered = [tally.rows[seed] for seed in sorted(tally.rows)]
         if args.json:
             tally.print_rest()
         else:
-            _summarize(ordered, args.seeds or 0, tally.new, perf_counter() - started)
+            _summarize(ordered, args, tally.new, perf_counter() - started)
         if interrupted:
             print(printable(_how_to_go_on(args, ordered)), file=sys.stderr)
             return INTERRUPTED
     return Exit[_worst(ordered).name]
+
+
+def _load_plan(args: Namespace) -> Plan | None:
+    """Return the plan that ``--plan`` names, if any. The plan's scenario is the default for ``args.scenario``."""
+    plan = load_plan(args.plan) if args.plan else None
+    args.scenario = args.scenario or (plan.scenario if plan else "")
+    if not args.scenario:
+        raise BadPlanError("specify a scenario, or a plan that names one; `refjs sim list` shows the scenarios")
+    scenario = scenario_named(args.scenario)
+    if plan is not None:
+        print_ignored_settings(scenario, with_profile(complete(scenario, args.first, plan), args.profile))
+    return plan
 
 
 @final
@@ -106,14 +121,14 @@ def _batches(args: Namespace, tally: _Tally) -> Iterator[range]:
         first, size = first + size, 2 * size
 
 
-def _run(args: Namespace, seeds: range, results: Results | None, tally: _Tally) -> bool:
+def _run(args: Namespace, plan: Plan | None, seeds: range, results: Results | None, tally: _Tally) -> bool:
     """Run the seeds that have no saved result, and add their results to ``tally`` and ``results``.
 
     Return whether the user interrupted the campaign.
     """
     if results:
         results.check_seeds(seeds)
-    known = results.done(args.scenario, seeds, args.profile) if results else {}
+    known = results.done(args.scenario, seeds, args.profile, plan) if results else {}
     if known:
         print(printable(f"Resuming: {len(known):,} of {len(seeds):,} runs are already in {args.out}"), file=sys.stderr)
         for row in known.values():
@@ -121,7 +136,7 @@ def _run(args: Namespace, seeds: range, results: Results | None, tally: _Tally) 
     if tally.is_over():
         return False
     missing = [seed for seed in seeds if seed not in known] if known else seeds
-    runs = campaign(args.scenario, missing, profile=args.profile, jobs=args.jobs, scheduler=args.scheduler)
+    runs = campaign(args.scenario, missing, profile=args.profile, jobs=args.jobs, scheduler=args.scheduler, plan=plan)
     with results or nullcontext(), Progress(args.scenario, len(seeds), completed=len(known), unit="runs") as progress:
         try:
             with closing(runs):
@@ -154,6 +169,7 @@ def _how_to_go_on(args: Namespace, rows: list[Row]) -> str:
     words = ["refjs", "sim", "campaign", args.scenario, *(["--seeds", str(args.seeds)] if args.seeds else [])]
     words += ["--first", str(args.first), *(["--until-failure"] if args.until_failure else [])]
     words += _profile_option(args.profile)
+    words += ["--plan", str(args.plan)] if args.plan else []
     words += ["--scheduler", args.scheduler] if args.scheduler else []
     return f"Interrupted; {counted(len(rows), 'run')} saved. To resume: {shlex.join([*words, '--out', str(out)])}"
 
@@ -167,8 +183,8 @@ def _worst(rows: list[Row]) -> Kind:
     return min((row.kind for row in rows), key=SEVERITY.index, default=Kind.OK)
 
 
-def _summarize(rows: list[Row], wanted: int, new: int, wall_seconds: float) -> None:
-    console = make_console(soft_wrap=True)
+def _summarize(rows: list[Row], args: Namespace, new: int, wall_seconds: float) -> None:
+    console, wanted = make_console(soft_wrap=True), args.seeds or 0
     bad = [row for row in rows if row.kind is not Kind.OK]
     for row in bad[:_FAILURES_SHOWN]:
         said = f" {', '.join(row.violated)}: {row.finding}"
@@ -185,9 +201,16 @@ def _summarize(rows: list[Row], wanted: int, new: int, wall_seconds: float) -> N
     if rows:
         console.print(_longest_waits(rows))
     if bad:
-        first = bad[0]
-        words = ["refjs", "sim", "shrink", first.scenario, "--seed", str(first.seed), *_profile_option(first.profile)]
-        console.print(printable(f"To minimise the first failure: {shlex.join(words)} --out small.yaml"), style="dim")
+        console.print(printable(_how_to_investigate(bad[0], args.plan)), style="dim")
+
+
+def _how_to_investigate(row: Row, plan: Path | None) -> str:
+    """Return a message with the command that shrinks a failing run, or that saves the run if its plan was fixed."""
+    words = [row.scenario, "--seed", str(row.seed), *_profile_option(row.profile)]
+    if plan is None:
+        return f"To minimise the first failure: refjs sim shrink {shlex.join(words)} --out small.yaml"
+    words += ["--plan", str(plan)]
+    return f"To see the first failure: refjs sim run {shlex.join(words)} --story --save-plan failing.yaml"
 
 
 def _longest_waits(rows: list[Row]) -> str:

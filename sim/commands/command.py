@@ -140,7 +140,8 @@ def _add_plan_commands(commands: SubParsers) -> None:
 def _add_campaign(commands: SubParsers) -> None:
     example = "campaign chaos --seeds 10000 --out chaos.parquet"
     many = _command(commands, "campaign", "run a scenario with many seeds, on all cores or on a Dask cluster", example)
-    many.add_argument("scenario", help=_WHICH)
+    many.add_argument("scenario", nargs="?", help=f"{_WHICH} (default: the plan's scenario)")
+    many.add_argument("--plan", type=Path, metavar="FILE", help="run this YAML plan with every seed")
     how_many = f"number of seeds (default: 100, or unlimited with --until-failure; at most {SEEDS_MAX:,})"
     many.add_argument("--seeds", type=_up_to(SEEDS_MAX), metavar="N", help=how_many)
     many.add_argument("--until-failure", action="store_true", help="stop at the first run that fails")

@@ -21,6 +21,7 @@ from sim.histories.records import Ended, Invoked
 from sim.pictures import story
 from sim.plans.plan import BadPlanError, load_plan
 from sim.report import page
+from sim.scenarios.ignored_settings import print_ignored_settings
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import Run, Scenario, complete, generate_plan, run, with_profile
 from sim.wording import counted
@@ -44,6 +45,8 @@ def run_one(args: Namespace) -> int:
     seed = next(seed for seed in (args.seed, plan.seed if plan else None, 1) if seed is not None)
     plan = generate_plan(scenario, seed) if plan is None else complete(scenario, seed, plan)
     plan = with_profile(plan, args.profile)
+    if args.plan:
+        print_ignored_settings(scenario, plan)
     with Progress(f"simulating {scenario.name}") as progress:
         outcome = run(scenario, seed, plan, capture=args.report is not None)
         progress.update(description="writing files")

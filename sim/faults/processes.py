@@ -216,7 +216,9 @@ class Reconfigure(FaultBase, tag="reconfigure", frozen=True):
     tags: tuple[str, ...] = ()
     """Additional server tags, such as ``!jetstream``, which prevents new streams from being placed on the server."""
     sync_interval_ms: Millis = 0
-    """The interval at which a standalone server fsyncs and reclaims disk space."""
+    """The ``sync_interval`` of a server that imitates nats-server. A standalone refjs server uses this interval for its
+    periodic fsync, which also reclaims disk space, but does not leave ``sync_interval: always``.
+    """
 
     def servers(self) -> tuple[str, ...]:
         return self.targets

@@ -63,7 +63,7 @@ _HEADER: Final = (
 )
 _READING_ORDER: Final = ("scenario", "seed", "setup", "clients", "faults", "heal_ms", "end_ms", "came_to")
 
-_SELDOM: Final = ("step_us", "profile", "quicker", "snapshot_entries", "snapshot_part", "tags")
+_SELDOM: Final = ("step_us", "profile", "quicker", "snapshot_entries", "snapshot_part", "tags", "sync_interval")
 """The setup fields that are written to a plan only if they are set."""
 
 _SELDOM_DONE: Final = frozenset(

@@ -16,7 +16,6 @@ from refjs.raft.config import RaftConfig, RaftRules
 from refjs.raft.durable_state import NOBODY
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND
-from sim.cluster.profiles import SAFE
 from sim.cluster.raft_group import RaftGroup
 from sim.cluster.raft_steps import RaftSteps
 from sim.faults import (
@@ -133,8 +132,7 @@ def _tuned(world: World, network: Network, history: History, setup: Setup, actio
         snapshot_beats=one(rng, (2, 10)),
         retain_entries=one(rng, (0, 3, 256)),
     )
-    profile = dataclasses.replace(SAFE, compact_every=setup.snapshot_entries or SAFE.compact_every)
-    return RaftGroup(world, network, history, setup, actions, profile=profile, tuning=tuning)
+    return RaftGroup(world, network, history, setup, actions, tuning=tuning)
 
 
 def _generate(rng: Rng, servers: tuple[str, ...]) -> Plan:

@@ -18,7 +18,7 @@ from refjs.types.units import MICROSECOND, MILLISECOND, SECOND, Nanos
 from sim.checkers.catalogue import PROPERTY_IDS
 from sim.checkers.verdict import CheckResult
 from sim.cluster.profiles import PROFILES
-from sim.faults import Upgrade
+from sim.faults import Reconfigure, Upgrade
 from sim.histories.history import History
 from sim.histories.records import Began, Ended, Failed
 from sim.plans.actions import ADMINISTRATOR, Action, clients_of, usual
@@ -177,7 +177,7 @@ def run(scenario: Scenario, seed: int, plan: Plan | None = None, *, capture: boo
 def promised(scenario: Scenario, plan: Plan) -> tuple[str, ...]:
     """Return the properties to check for a plan.
 
-    The durability properties R8 and R13 are skipped if the servers imitate a release that acknowledges before fsync. A
+    The durability properties R8 and R13 are skipped if the servers acknowledge before fsync, by release or setting. A
     run with early acknowledgements then fails only if they cause real harm, such as lost messages.
     """
     setup = plan.setup or scenario.setup
@@ -185,7 +185,11 @@ def promised(scenario: Scenario, plan: Plan) -> tuple[str, ...]:
     if setup.servers == 1:
         properties = tuple(each for each in properties if each not in scenario.only_of_groups)
     releases = {first or Release.SAFE, *(fault.profile for fault in plan.faults if isinstance(fault, Upgrade))}
-    careless = any(PROFILES[release].rules.ack_before_sync for release in releases)
+    changes = (fault.sync_interval_ms * MILLISECOND for fault in plan.faults if isinstance(fault, Reconfigure))
+    intervals = {setup.sync_interval_ns, *filter(None, changes)}
+    profiles = (PROFILES[release].configured(interval) for release in releases for interval in intervals)
+    careless = any(profile.rules.ack_before_sync for profile in profiles)
+    careless = careless or (setup.servers == 1 and bool(setup.sync_interval_ns))
     return tuple(each for each in properties if each not in {"R8", "R13"} or not careless)
 
 
@@ -223,16 +227,21 @@ def _where(error: Exception) -> str:
     return f"{type(error).__name__}: {error} ({file}:{frame.lineno}, in {frame.name})"
 
 
+def deploy(scenario: Scenario, world: World, history: History, plan: Plan) -> tuple[Network, Cluster]:
+    """Build the network and the servers of a plan without starting them."""
+    setup, actions = plan.setup or Setup(), plan.clients or ()
+    topology = build(setup.shape, plan.server_names, (ADMINISTRATOR, *clients_of(actions)), setup.latency_ns)
+    network = Network(world, topology, setup.weather)
+    return network, scenario.deploy(world, network, history, setup, actions)
+
+
 def _play(scenario: Scenario, world: World, history: History, plan: Plan) -> None:
     """Execute the plan and record its history."""
-    setup, actions = plan.setup or Setup(), plan.clients or ()
-    endpoints = (ADMINISTRATOR, *clients_of(actions))
-    topology = build(setup.shape, plan.server_names, endpoints, setup.latency_ns)
-    network = Network(world, topology, setup.weather)
-    cluster = scenario.deploy(world, network, history, setup, actions)
+    setup = plan.setup or Setup()
+    network, cluster = deploy(scenario, world, history, plan)
     for host in cluster.hosts:
         host.step_ns = setup.step_us * MICROSECOND
-    cast = setup.server_names, endpoints[1:], cluster.consumers
+    cast = setup.server_names, clients_of(plan.clients or ()), cluster.consumers
     history.add(Began(scenario.name, world.seed, *cast, plan=plan.as_data(), tags=plan.tags()))
     Nemesis(world, network, history, cluster).follow(plan)
     cluster.start()

@@ -20,6 +20,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from enum import StrEnum, unique
+from functools import partial
 from typing import Final, TypeAlias, assert_never, final
 
 from refjs.storage.disk import DiskError
@@ -218,6 +219,7 @@ class SimDisk:
         "_durable",
         "_flushed",
         "_strays",
+        "_sync_timer",
         "_unsynced",
         "_visible",
         "_world",
@@ -262,14 +264,16 @@ class SimDisk:
         self._unsynced: list[_Write] = []
         self._strays = 0
         self._flushed = 0
+        self._sync_timer = 0
         self._disk_behaviour = DiskBehaviour()
         self.adopt(disk_behaviour or self._disk_behaviour)
 
     def adopt(self, disk_behaviour: DiskBehaviour) -> None:
-        """Switch to different buffering and fsync behaviour, because the server now runs a different release."""
+        """Switch to different buffering and fsync behaviour, because the server's release or settings have changed."""
         before, self._disk_behaviour = self._disk_behaviour, disk_behaviour
-        if disk_behaviour.sync_every_ns and not before.sync_every_ns:
-            self._world.after(disk_behaviour.sync_every_ns, self._sync_lazily)
+        if disk_behaviour.sync_every_ns != before.sync_every_ns:
+            self._sync_timer += 1  # cancels the timer of the previous interval
+            self._schedule_sync()
         if disk_behaviour.flush_every_ns and not before.flush_every_ns:
             self._world.after(disk_behaviour.flush_every_ns, self._flush)
 
@@ -386,6 +390,13 @@ class SimDisk:
         self.generation += 1
         self._unsynced, self._visible, self._durable = [], {}, {}
 
+    def discard(self, prefix: str) -> None:
+        """Erase the files whose names start with ``prefix``, as if they had existed only in a process's memory."""
+        self._unsynced = [_Done() if _target(write).startswith(prefix) else write for write in self._unsynced]
+        for tier in (self._visible, self._durable):
+            for name in [name for name in tier if name.startswith(prefix)]:
+                del tier[name]
+
     def misdirect_appends(self, count: int) -> None:
         """Send the next ``count`` appends to wrong disk locations. The damage becomes visible after a power failure."""
         self._strays = count
@@ -449,10 +460,14 @@ class SimDisk:
                 _perform(self._durable, write)
                 self._unsynced[at] = _Done()
 
-    def _sync_lazily(self) -> None:
+    def _schedule_sync(self) -> None:
         if self._disk_behaviour.sync_every_ns:
+            self._world.after(self._disk_behaviour.sync_every_ns, partial(self._sync_lazily, self._sync_timer))
+
+    def _sync_lazily(self, timer: int) -> None:
+        if timer == self._sync_timer:
             self._make_durable(self.written)
-            self._world.after(self._disk_behaviour.sync_every_ns, self._sync_lazily)
+            self._schedule_sync()
 
     def _flush(self) -> None:
         if self._disk_behaviour.flush_every_ns:

@@ -7,8 +7,9 @@ from typing import Annotated, TypeAlias, final
 
 import msgspec
 
+from refjs.testing.durations import nanoseconds
 from refjs.types.units import MICROSECOND, MILLISECOND, Nanos
-from sim.limits import YEAR_MS, Millis, Number
+from sim.limits import YEAR_MS, Millis, Number, SyncInterval
 from sim.world.releases import Release
 from sim.world.topology import Shape
 
@@ -55,6 +56,15 @@ class Setup(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The chunk size in bytes for snapshot transfers between servers, or 0 for the default size."""
     tags: dict[str, tuple[str, ...]] = {}
     """The placement tags of each server, keyed by server name."""
+    sync_interval: SyncInterval = ""
+    """The servers' ``sync_interval`` setting, such as ``always`` or ``10s``. An empty string selects the default."""
+
+    @property
+    def sync_interval_ns(self) -> Nanos | None:
+        """The value of ``sync_interval`` in nanoseconds: 0 for ``always``, and None if it is not set."""
+        if not self.sync_interval:
+            return None
+        return 0 if self.sync_interval == "always" else nanoseconds(self.sync_interval)
 
     @property
     def server_names(self) -> tuple[str, ...]:

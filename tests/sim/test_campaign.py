@@ -386,3 +386,21 @@ def test_a_cluster_that_is_not_there_gets_one_sentence(capsys: pytest.CaptureFix
     assert (
         capsys.readouterr().err.splitlines()[-1] == "refjs sim: cannot connect to a Dask scheduler at tcp://127.0.0.1:9"
     )
+
+
+def test_a_campaign_runs_one_plan_with_every_seed(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """The results of two plans share a file without replacing each other, and a setting without effect is reported."""
+    plan, out = tmp_path / "plan.yaml", tmp_path / "runs.jsonl"
+    words = ["sim", "campaign", "--plan", str(plan), "--seeds", "2", "--jobs", "1", "--out", str(out)]
+    text = "scenario: raft_group\nsetup: {quicker: 8, routes_end: true}\nheal_ms: 1\nend_ms: %d"
+    for end_ms in (8_000, 9_000, 8_000):
+        plan.write_text(text % end_ms)
+        assert main(words) == 0
+
+    rows = [json.loads(line) for line in out.read_text().splitlines()]
+    assert [(row["seed"], row["simulated_ns"] // 10**9) for row in rows] == [(0, 8), (1, 8), (0, 9), (1, 9)]
+    assert len({row["fingerprint"] for row in rows}) == 4
+    notes = capsys.readouterr().err
+    assert "2 of 2 runs are already in" in notes
+    assert "`setup.routes_end` has no effect" in notes
+    assert main(["sim", "campaign"]) == 2

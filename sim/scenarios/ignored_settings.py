@@ -1,0 +1,101 @@
+"""Finds the settings and faults in a plan that have no effect on the servers that the plan's scenario builds.
+
+Such a plan is not rejected, because generated plans use one setup for every cluster size and stored plans must keep
+working. The commands that run a plan file print a note instead.
+"""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Iterator
+from typing import Final, NamedTuple, final
+
+from refjs.terminal import printable
+from sim.cluster.jetstream_cluster import JetStreamCluster
+from sim.cluster.raft_group import RaftGroup
+from sim.cluster.raft_steps import RaftSteps
+from sim.cluster.standalone_server import StandaloneServer
+from sim.faults import Fault, Quota, Reconfigure, Rekey, Reshape, StepDown, Upgrade
+from sim.histories.history import History
+from sim.leafnodes.deployment import LeafDeployment
+from sim.plans.plan import Plan, check
+from sim.scenarios.scenario import Scenario, deploy
+from sim.wording import listed
+from sim.world.releases import Release
+from sim.world.setup import Setup
+from sim.world.world import World
+
+
+@final
+class _Unsupported(NamedTuple):
+    """The setup fields, the fields of ``reconfigure`` and the kinds of fault that one kind of deployment ignores."""
+
+    where: str
+    setup: tuple[str, ...]
+    reconfigure: tuple[str, ...] = ()
+    faults: tuple[type[Fault], ...] = ()
+
+
+_RAFT: Final = ("routes_end", "quicker", "snapshot_entries", "snapshot_part", "tags")
+_SERVER: Final = ("max_storage", "max_memory", "tags", "sync_interval_ms")
+_JETSTREAM: Final = (Quota, Rekey, Reshape, StepDown, Upgrade)
+_UNSUPPORTED: Final[dict[type, _Unsupported]] = {
+    JetStreamCluster: _Unsupported("in a cluster", ()),
+    StandaloneServer: _Unsupported("on a standalone server", _RAFT, ("tags",), (Reshape, StepDown)),
+    RaftGroup: _Unsupported("in a bare Raft group", ("routes_end", "tags"), _SERVER[:-1], (Quota, Rekey)),
+    LeafDeployment: _Unsupported("without JetStream", (*_RAFT, "profile", "sync_interval"), _SERVER, _JETSTREAM),
+    RaftSteps: _Unsupported(
+        "on scripted Raft steps",
+        (*_RAFT, "profile", "sync_interval", "latency_ns", "weather", "shape"),
+        _SERVER,
+        _JETSTREAM,
+    ),
+}
+
+
+def ignored_settings(scenario: Scenario, plan: Plan) -> list[str]:
+    """Return one sentence for each group of settings in a complete plan that has no effect.
+
+    Raises ``BadPlanError`` if the plan is not valid for the scenario.
+    """
+    check(plan)
+    world = World(0)
+    _, cluster = deploy(scenario, world, History(world), plan)
+    unsupported = _UNSUPPORTED.get(type(cluster))
+    if unsupported is None:
+        return []
+    setup = plan.setup or Setup()
+    names = list(dict.fromkeys(_ignored(plan, unsupported)))
+    notes = [f"{_have(names)} no effect {unsupported.where}"] if names else []
+    is_refjs = setup.profile in (None, Release.SAFE) and not any(isinstance(each, Upgrade) for each in plan.faults)
+    if is_refjs and isinstance(cluster, JetStreamCluster | RaftGroup) and cluster.profiles["n1"].name == Release.SAFE:
+        names = ["`setup.sync_interval`"] if setup.sync_interval_ns else []
+        if any(isinstance(fault, Reconfigure) and fault.sync_interval_ms for fault in plan.faults):
+            names.append("`sync_interval_ms` of `reconfigure`")
+        if names:
+            notes.append(f"{_have(names)} no effect on a refjs cluster, which always fsyncs; try --profile nats-2.15")
+    if unknown := sorted(setup.tags.keys() - set(plan.server_names)):
+        notes.append(f"`setup.tags` names servers that do not exist: {listed(unknown)}")
+    return notes
+
+
+def print_ignored_settings(scenario: Scenario, plan: Plan) -> None:
+    """Print the sentences of ``ignored_settings`` to standard error."""
+    for note in ignored_settings(scenario, plan):
+        print(printable(f"note: {note}"), file=sys.stderr)
+
+
+def _ignored(plan: Plan, unsupported: _Unsupported) -> Iterator[str]:
+    setup, default = plan.setup or Setup(), Setup()
+    yield from (f"`setup.{name}`" for name in unsupported.setup if getattr(setup, name) != getattr(default, name))
+    for fault in plan.faults:
+        if isinstance(fault, Reconfigure):
+            yield from (f"`{name}` of `reconfigure`" for name in unsupported.reconfigure if getattr(fault, name))
+        elif isinstance(fault, Rekey | Upgrade) and isinstance(fault, unsupported.faults):
+            yield f"`{fault.__struct_config__.tag}` (except for its restart)"
+        elif isinstance(fault, unsupported.faults):
+            yield f"`{fault.__struct_config__.tag}`"
+
+
+def _have(names: list[str]) -> str:
+    return f"{listed(names)} {'has' if len(names) == 1 else 'have'}"
