@@ -66,8 +66,8 @@ determinism: $(CURRENT) ## | check that 1,000 simulated runs do not depend on th
 	@REFJS_OTHER_PYTHON="$$($(BIN)/python -m tests.tools.other_python)" \
 	  $(BIN)/python -m pytest -v -rs tests/sim/test_determinism.py
 
-notebooks: $(CURRENT) ## | execute every notebook into build/notebooks
-	@$(BIN)/python -m tests.tools.notebooks
+notebooks: $(CURRENT) ## | check that the notebooks' stored outputs are current; WRITE=1 updates them
+	@$(BIN)/python -m tests.tools.notebooks $(if $(WRITE),--write)
 
 package-check: $(CURRENT) ## | build the package, install it into new environments and use it there
 	@$(BIN)/python -m pytest -v -m slow tests/package

@@ -25,12 +25,15 @@ from sim import former_names
 if TYPE_CHECKING:
     from refjs.testing.durations import milliseconds
     from sim import actions, analysis, app, faults, gallery, histories, pictures
+    from sim.app.timeline import timeline
+    from sim.app_search import first_failure
     from sim.checkers.catalogue import check_history, judge
     from sim.clients.recorder import Servers, record
     from sim.cluster.jetstream_cluster import JetStreamCluster
     from sim.cluster.profiles import SAFE
     from sim.cluster.raft_group import RaftGroup
     from sim.plans.plan import Plan, load_plan
+    from sim.scenarios.custom import load_scenario
     from sim.scenarios.registry import SCENARIOS
     from sim.scenarios.scenario import Run, Scenario, draw_plan, generate_plan, run
     from sim.workbench import RefusedError, Workbench, seconds
@@ -46,12 +49,15 @@ else:
         {
             __name__: ("actions", "analysis", "app", "faults", "gallery", "histories", "pictures"),
             "refjs.testing.durations": ("milliseconds",),
+            "sim.app.timeline": ("timeline",),
+            "sim.app_search": ("first_failure",),
             "sim.checkers.catalogue": ("check_history", "judge"),
             "sim.clients.recorder": ("Servers", "record"),
             "sim.cluster.jetstream_cluster": ("JetStreamCluster",),
             "sim.cluster.profiles": ("SAFE",),
             "sim.cluster.raft_group": ("RaftGroup",),
             "sim.plans.plan": ("Plan", "load_plan"),
+            "sim.scenarios.custom": ("load_scenario",),
             "sim.scenarios.registry": ("SCENARIOS",),
             "sim.scenarios.scenario": ("Run", "Scenario", "draw_plan", "generate_plan", "run"),
             "sim.workbench": ("RefusedError", "Workbench", "seconds"),
@@ -81,16 +87,19 @@ __all__ = [
     "check_history",
     "draw_plan",
     "faults",
+    "first_failure",
     "gallery",
     "generate_plan",
     "histories",
     "judge",
     "load_plan",
+    "load_scenario",
     "milliseconds",
     "pictures",
     "record",
     "run",
     "seconds",
+    "timeline",
 ]
 
 former_names.install()

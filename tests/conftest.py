@@ -43,6 +43,8 @@ if settings().derandomize:
     # that they do not depend on what ran before in the same worker.
     vars(providers)["is_local_module_file"] = lambda _path: False
 
+_COLLECTIONS: Final = (20_000, 10, 10)
+"""The garbage collector's thresholds. With the defaults, a worker spends much of its time scanning collected tests."""
 _HAS_FAILED = pytest.StashKey[bool]()
 PEERS_REQUIRED = bool(os.environ.get("REFJS_REQUIRE_PEERS") or os.environ.get("CI"))
 NO_PEER = missing_tools.reason("nats-server")
@@ -64,9 +66,10 @@ def pytest_report_header() -> str:
 
 
 def pytest_configure() -> None:
-    """Refuse to call a run compiled that is not."""
+    """Check that the core is compiled if it should be, and collect garbage less often."""
     if os.environ.get("REFJS_COMPILED") and not CORE_IS_COMPILED:
         pytest.exit("REFJS_COMPILED is set, but the core found first on sys.path is not compiled", returncode=2)
+    gc.set_threshold(*_COLLECTIONS)
 
 
 @pytest.fixture(autouse=True)

@@ -91,6 +91,7 @@ def test_docstrings_name_what_exists() -> None:
     assert sorted(stale_references(sample)) == ["docs/gone.md", "refjs.raft.following", "storage.usage"]
 
 
+@cache
 def classes(*folders: str) -> frozenset[str]:
     """Return the names of all classes below ``folders``."""
     paths = [path for folder in folders for path in (ROOT / folder).rglob("*.py")]

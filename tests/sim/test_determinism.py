@@ -15,7 +15,7 @@ from tests.sim.determinism import short_run
 from tests.support import missing_tools
 
 ROOT = Path(__file__).parents[2]
-SEEDS = 1_000
+SEEDS = int(os.environ.get("REFJS_DETERMINISM_SEEDS", "1000"))
 OTHERS = ("python3.12", "python3.13", "python3.14", "python3.11")
 NEEDED = "import msgspec, networkx, numpy, simpy, yaml, sys; print(*sys.version_info[:2])"
 
