@@ -298,14 +298,17 @@ class EventLoop:
         conversation.close(_SHUTDOWN)
         return True
 
-    def close(self) -> None:
-        """Notify the broker of the shutdown, cancel the timer and close every connection."""
+    def stop(self) -> None:
+        """Notify the broker of the shutdown, and pass no more events to it. The connections stay open."""
         self.turn(Stopping())
         self._failed = True
         self.passwords.close()
         self._syncs.close()
         if self._timer is not None:
             self._timer.cancel()
+
+    def close_connections(self) -> None:
+        """Close every connection. Call ``stop`` first."""
         for conversation in list(self._connections.values()):
             conversation.close(_SHUTDOWN)
 

@@ -76,11 +76,12 @@ def _listen(host: str, port: int) -> socket.socket:
     try:
         if host in _ANY:
             return _listen_everywhere(wanted)
+        # Passing an ASCII host as bytes avoids loading the IDNA codec.
         # If a name such as localhost has several addresses, prefer the IPv4 address, because clients expect it.
-        found = socket.getaddrinfo(host, wanted, type=socket.SOCK_STREAM)
+        found = socket.getaddrinfo(host.encode() if host.isascii() else host, wanted, type=socket.SOCK_STREAM)
         family, _, _, _, address = min(found, key=lambda each: each[0] != socket.AF_INET)
         return socket.create_server(address, family=family, backlog=BACKLOG)
-    except socket.gaierror as error:
+    except (socket.gaierror, ValueError) as error:
         raise ListenError(f"listen tcp: lookup {host}: no such host") from error
     except OSError as error:
         reason = os.strerror(error.errno or 0).lower()

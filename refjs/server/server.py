@@ -180,9 +180,10 @@ class Server:
             await self._start_monitor(self._node, sockets)
         if self._leafnodes is not None:
             await self._leafnodes.open(self._node, self.log)
-        await self._listeners.open(self._node, self.log)
         if self._routes is not None:
             await self._routes.open(self._node)
+            await self._routes.wait_until_tried()
+        await self._listeners.open(self._node, self.log)
 
     @property
     def listeners(self) -> Listeners:
@@ -279,7 +280,11 @@ class Server:
         await retire(self._node, announcement)
 
     async def close(self) -> None:
-        """Stop listening, close every connection and close the store."""
+        """Stop listening, close the store and close every connection.
+
+        The clients are disconnected last. A client that sees its connection close can therefore rely on the data being
+        durable and the store directory being unlocked (CFG-CLI-016).
+        """
         if self._sockets is not None:
             self._sockets.close()
         if self._listeners is not None:
@@ -289,11 +294,14 @@ class Server:
         if self._monitor is not None:
             self._monitor.close()
         if self._node is not None:
-            self._node.close()
+            self._node.stop()
         if self._routes is not None:
             self._routes.close()
         await asyncio.sleep(0)  # asyncio closes the sockets in the next iteration of the event loop.
         self._close_store()
+        if self._node is not None:
+            self._node.close_connections()
+            await asyncio.sleep(0)
 
     def on_disconnect(self, left: Callable[[], None]) -> None:
         """Register a callback that runs after each closed connection has been cleaned up."""

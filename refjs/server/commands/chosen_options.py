@@ -8,7 +8,7 @@ from typing import Final
 
 from refjs.account.config import SecurityConfig, UserConfig
 from refjs.server.commands.flags import Values
-from refjs.server.conf.values import ConfigError
+from refjs.server.conf.values import ConfigError, Value
 from refjs.server.layers import tls
 from refjs.server.options import ClusterConfig, NotServed, ServerOptions, TlsConfig
 from refjs.server.ports import ANY_HOST, DEFAULT_ROUTE_PORT, RANDOM_PORT
@@ -20,14 +20,14 @@ _NO_CERTIFICATE: Final = "TLS Server certificate must be present and valid"
 _NO_KEY: Final = "TLS Server private key must be present and valid"
 
 
-def read_options(flags: Values, path: str = "") -> ServerOptions:
+def read_options(flags: Values, path: str = "", parsed: dict[str, Value] | None = None) -> ServerOptions:
     """Read the configuration file, then override its settings with the command-line flags.
 
-    ``path`` defaults to the configuration file that was given with ``-c``. Raise ``ConfigError`` if the configuration
-    is invalid.
+    ``path`` defaults to the configuration file that was given with ``-c``. ``parsed`` is the content of that file, if
+    the caller has already parsed it. Raise ``ConfigError`` if the configuration is invalid.
     """
     path = path or flags.texts.get("config", "")
-    options = over(flags, top.read_config(path, flags.texts.get("store_dir", "")) if path else ServerOptions())
+    options = over(flags, top.read_config(path, flags.texts.get("store_dir", ""), parsed) if path else ServerOptions())
     if options.not_served and flags.on("strict"):
         raise ConfigError(unsupported.refusal(options.not_served))
     return options

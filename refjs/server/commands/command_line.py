@@ -11,7 +11,12 @@ from typing import TYPE_CHECKING, NamedTuple, TypeAlias, final
 from refjs.server.commands.flags import BadFlag, Values, read_flags
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from refjs.server.conf.values import Value
     from refjs.server.options import ServerOptions
+
+    Prepare: TypeAlias = Callable[[Values], dict[str, Value] | None]
 
 
 @final
@@ -67,8 +72,12 @@ class Refuse(NamedTuple):
 Verdict: TypeAlias = Run | ShowUsage | ShowTlsHelp | ShowVersion | SendSignal | Approve | Refuse
 
 
-def parse(arguments: list[str]) -> Verdict:
-    """Return the action that the command line requests. Invalid arguments never raise an exception."""
+def parse(arguments: list[str], prepare: Prepare = lambda _: None) -> Verdict:
+    """Return the action that the command line requests. Invalid arguments never raise an exception.
+
+    If the action is to start a server, ``prepare`` is called before the settings are checked. It returns the parsed
+    configuration file, or None if it did not read one.
+    """
     read = read_flags(arguments)
     if isinstance(read, BadFlag):
         return ShowUsage(read.error_text)
@@ -88,7 +97,7 @@ def parse(arguments: list[str]) -> Verdict:
         return Refuse("nats-server: --test_reload can only be used together with -t")
     if flags.on("t") and not flags.texts.get("config"):
         return Refuse("nats-server: must specify [-c, --config] option to check configuration file syntax")
-    return _tested(flags) if flags.on("t") else _configured(flags)
+    return _tested(flags) if flags.on("t") else _configured(flags, prepare)
 
 
 def _tested(flags: Values) -> Approve | Refuse:
@@ -98,14 +107,19 @@ def _tested(flags: Values) -> Approve | Refuse:
     return Refuse(f"nats-server: {said}", code) if code else Approve(f"nats-server: {said}")
 
 
-def _configured(flags: Values) -> Run | Refuse:
-    from refjs.server.commands.chosen_options import read_options  # noqa: PLC0415 - --help does not need it
-    from refjs.server.conf.values import ConfigError  # noqa: PLC0415
-    from refjs.server.settings.check import check  # noqa: PLC0415
+def _configured(flags: Values, prepare: Prepare) -> Run | Refuse:
+    from refjs.server.conf.values import ConfigError  # noqa: PLC0415 - --help does not need it
 
     try:
-        options = read_options(flags)
-        check(options)
+        return _checked(flags, prepare(flags))
     except ConfigError as error:
         return Refuse(f"nats-server: {error}")
+
+
+def _checked(flags: Values, parsed: dict[str, Value] | None) -> Run:
+    from refjs.server.commands.chosen_options import read_options  # noqa: PLC0415 - loaded after the ports are open
+    from refjs.server.settings.check import check  # noqa: PLC0415
+
+    options = read_options(flags, parsed=parsed)
+    check(options)
     return Run(options, flags)

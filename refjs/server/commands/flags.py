@@ -12,7 +12,6 @@ import re
 from enum import Enum, unique
 from typing import Final, NamedTuple, final
 
-from refjs.lazy_dataclass import dataclass
 from refjs.server.ports import DEFAULT_PORT
 from refjs.types.digits import read_u64
 
@@ -185,8 +184,7 @@ class Values:
 
 
 @final
-@dataclass(frozen=True, slots=True)
-class BadFlag:
+class BadFlag(NamedTuple):
     """The error message for an invalid command line."""
 
     error_text: str

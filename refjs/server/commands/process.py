@@ -9,7 +9,6 @@ the server cannot start. The exit code is 2 after an internal error, a disk fail
 
 from __future__ import annotations
 
-import gc
 import sys
 from typing import TYPE_CHECKING, Final, assert_never
 
@@ -23,11 +22,13 @@ from refjs.server.commands.command_line import (
     ShowVersion,
     parse,
 )
+from refjs.server.commands.early_ports import EarlyPorts
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from refjs.server.commands.flags import Values
+    from refjs.server.listen import Sockets
     from refjs.server.options import ServerOptions
 
 CLEAN: Final = 0
@@ -39,12 +40,15 @@ def main(arguments: list[str], testing: Callable[[ServerOptions, Values], int]) 
 
     ``testing`` runs the server if the flag ``--testing`` is given.
     """
-    verdict = parse(arguments)
+    early = EarlyPorts()
+    verdict = parse(arguments, early.open)
     match verdict:
         case Run():
             if verdict.options.config_warnings:
                 sys.stderr.write(verdict.options.config_warnings + "\n")
-            return (testing if verdict.flags.on("testing") else _serve)(verdict.options, verdict.flags)
+            if verdict.flags.on("testing"):
+                return testing(verdict.options, verdict.flags)
+            return _serve(verdict.options, verdict.flags, early.sockets(verdict.options.addresses()))
         case ShowUsage():
             from refjs.server.commands.flags import usage
 
@@ -68,18 +72,16 @@ def main(arguments: list[str], testing: Callable[[ServerOptions, Values], int]) 
             sys.stderr.write(verdict.sentence + "\n")
             return CLEAN
         case Refuse():
+            early.close()
             sys.stderr.write(verdict.sentence + "\n")
             return verdict.code
         case _:
             assert_never(verdict)
 
 
-def _serve(options: ServerOptions, flags: Values) -> int:
-    from refjs.server.listen import Sockets
+def _serve(options: ServerOptions, flags: Values, sockets: Sockets) -> int:
     from refjs.server.machine.lazy_modules import without_openssl
 
-    sockets = Sockets(options.addresses())
-    gc.disable()  # Imported modules are never freed, so garbage collection would only slow down startup.
     # Avoid loading OpenSSL for the event loop unless monitoring uses HTTPS. All listeners except the HTTPS monitoring
     # listener use refjs's own TLS code instead of asyncio's.
     if not options.monitor.tls_port:

@@ -14,6 +14,7 @@ import signal
 import sys
 import traceback
 from collections.abc import Callable, Coroutine
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import Final, final
@@ -73,7 +74,11 @@ def serve(options: ServerOptions, flags: Values, sockets: Sockets) -> int:
 
 
 def run_process(options: ServerOptions, main: Callable[[Log], Coroutine[None, None, int]]) -> int:
-    """Open the log, tune the process for serving, and run ``main`` on the event loop. Return the exit code."""
+    """Open the log, tune the process for serving, and run ``main`` on the event loop.
+
+    The process exits as soon as ``main`` returns. The exit code is returned only if the log cannot be opened, or if a
+    profiler or tracer is active.
+    """
     try:
         log = Log(
             options.log_file,
@@ -93,7 +98,22 @@ def run_process(options: ServerOptions, main: Callable[[Log], Coroutine[None, No
     gc.set_threshold(*_COLLECTIONS)
     gc.enable()
     sys.setswitchinterval(_SWITCH_SECONDS)
-    return run_loop(main(log))
+    return run_loop(_run_and_exit(main(log)))
+
+
+async def _run_and_exit(main: Coroutine[None, None, int]) -> int:
+    """Run ``main``, which closes the store and the log, and exit without finalizing the interpreter (CFG-CLI-016).
+
+    Freeing every object takes tens of milliseconds, or seconds if the server holds much data. Profilers and coverage
+    tools write their results during a normal exit, so they get one.
+    """
+    code = await main
+    if sys.getprofile() is not None or sys.gettrace() is not None or "cProfile" in sys.modules:
+        return code
+    for stream in (sys.stdout, sys.stderr):
+        with suppress(OSError, ValueError, AttributeError):  # The stream may be closed or missing.
+            stream.flush()
+    os._exit(code)
 
 
 async def run_server(server: Server, flags: Values, started: Callable[[], None] = lambda: None) -> int:

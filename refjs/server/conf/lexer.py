@@ -8,7 +8,6 @@ nesting with an explicit stack, so nesting depth is unlimited.
 from __future__ import annotations
 
 import re
-from dataclasses import replace
 from enum import Enum, unique
 from typing import Final, final
 
@@ -73,7 +72,7 @@ class _Lexer:
                 more = self._array_item() if self._stack[-1] is _In.ARRAY else self._map_item()
         except EndError as end:
             begun = self._text.token(Kind.END, "")
-            self._tokens.append(replace(begun, column=begun.column + end.escaped))
+            self._tokens.append(begun._replace(column=begun.column + end.escaped))
         except FaultError as fault:
             self._text.begin()
             self._emit(Kind.FAULT, str(fault))

@@ -10,7 +10,6 @@ import math
 import os
 import re
 from collections.abc import Mapping
-from pathlib import Path
 from typing import Final, NamedTuple, final
 
 from refjs.server.conf.lexer import tokenize
@@ -55,7 +54,8 @@ def _parse_file(path: str, environment: Mapping[str, str], outer: _Outer) -> dic
     if len(outer.files) >= _DEPTH_MAX:
         raise ConfigError(f"includes are nested more than {_DEPTH_MAX} levels deep")
     try:
-        data = Path(path).read_bytes()
+        with open(path, "rb") as file:  # noqa: PTH123 - importing pathlib would delay opening the ports
+            data = file.read()
     except IsADirectoryError:
         raise ConfigError(f"read {path}: is a directory") from None
     except OSError as error:

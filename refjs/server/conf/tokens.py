@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import re
 from enum import Enum, unique
-from typing import Final, final
-
-from refjs.lazy_dataclass import dataclass
+from typing import Final, NamedTuple, final
 
 END: Final = "\0"
 """The sentinel character for the end of the file. A NUL byte in a file also ends the file."""
@@ -45,8 +43,7 @@ class Kind(Enum):
 
 
 @final
-@dataclass(frozen=True, slots=True)
-class Token:
+class Token(NamedTuple):
     """A token and its position in the configuration file.
 
     ``column`` is the distance in bytes from the preceding newline character. Columns start at 0 on the first line of a

@@ -4,8 +4,6 @@ from __future__ import annotations
 
 from typing import Final, NamedTuple, TypeAlias, final
 
-from refjs.lazy_dataclass import dataclass
-
 
 class Location(NamedTuple):
     """A position in a configuration file, used as the prefix of error messages."""
@@ -22,15 +20,13 @@ NOWHERE: Final = Location("", 0, 0)
 
 
 @final
-@dataclass(frozen=True, slots=True)
-class Date:
+class Date(NamedTuple):
     """A timestamp in the format ``YYYY-MM-DDThh:mm:ssZ``."""
 
     text: str
 
 
 @final
-@dataclass(slots=True)
 class Value:
     """A configuration value and its source location.
 
@@ -38,9 +34,12 @@ class Value:
     element. ``used`` is true if the configuration refers to this value as a ``$variable``.
     """
 
-    content: Content
-    location: Location = NOWHERE
-    used: bool = False
+    __slots__ = ("content", "location", "used")
+
+    def __init__(self, content: Content, location: Location = NOWHERE) -> None:
+        self.content = content
+        self.location = location
+        self.used = False
 
 
 Content: TypeAlias = str | int | float | bool | Date | list[Value] | dict[str, Value]

@@ -41,6 +41,9 @@ class RouteKeeper(RouteCluster, Protocol):
     def reached(self) -> None:
         """Update the cluster state after a route handshake has identified the server at a route address."""
 
+    def attempted(self) -> None:
+        """Handle the end of a connection attempt."""
+
 
 def read_route(text: str) -> Url:
     """Parse a route URL or an address advertised by a peer. Invalid text yields a URL that cannot be dialed."""
@@ -68,6 +71,12 @@ class RouteRemote:
         self._attempts = 0
         self._task: asyncio.Task[None] | None = None
         self.given_up = False
+
+    @property
+    def is_tried(self) -> bool:
+        """Whether the address is connected, leads to this server, or has failed an attempt."""
+        peer = "" if self.theirs is None else self.theirs.server_id
+        return self._attempts > 0 or peer == self._keeper.hello().server_id or self._keeper.linked(peer)
 
     def start(self) -> None:
         """Start connecting to the address."""
@@ -100,6 +109,7 @@ class RouteRemote:
             await with_any_name(names, self._hold_route)
         except (TimeoutError, OSError, OverflowError, TlsConfigError) as error:
             self._report(error)
+            self._keeper.attempted()
 
     async def _hold_route(self, tls_name: str) -> None:
         """Open a route, and return when it is rejected as a duplicate or closes."""

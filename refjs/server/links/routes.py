@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from typing import Final, NamedTuple, Protocol, final
@@ -47,6 +48,8 @@ from refjs.types.units import SECOND, ConnId, Nanos, ServerId
 _PING_INTERVAL: Final[Nanos] = 2 * SECOND
 _PING_MAX: Final = 2
 _REPEATED: Final[Nanos] = 60 * SECOND
+_FIRST_ATTEMPTS_SECONDS: Final = 0.5
+"""How long a starting server waits for its first route attempts. Most clients wait two seconds for INFO."""
 _ALIVE: Final[Nanos] = 3 * SECOND
 """A peer server is considered alive if it has sent data within the last three seconds."""
 
@@ -107,6 +110,7 @@ class Routes:
         self._logged_errors: dict[int, Nanos] = {}
         """The time at which each route handshake error was last logged, keyed by a hash of the host and message."""
         self._closed = False
+        self._all_tried = asyncio.Event()
         self._agreed = False
         """Whether this server has already started to bootstrap a JetStream cluster with its peers."""
         self._announced = Endpoints()
@@ -143,6 +147,14 @@ class Routes:
         self._dial_configured_routes()
         self._ping_peers()
         self._refresh()
+
+    async def wait_until_tried(self) -> None:
+        """Wait until each known route has connected or failed once, but for at most half a second (PRO-INF-009).
+
+        After this wait, the first INFO that a client receives lists the other servers of the cluster.
+        """
+        with suppress(TimeoutError):
+            await asyncio.wait_for(self._all_tried.wait(), _FIRST_ATTEMPTS_SECONDS)
 
     def check(self, config: ClusterConfig) -> None:
         """Raise ``StartError`` if ``config`` has invalid TLS settings. Call ``check`` before ``reload``."""
@@ -309,6 +321,11 @@ class Routes:
         """Update the cluster state after a route handshake has identified the server at a route address."""
         self._refresh()
 
+    def attempted(self) -> None:
+        """End ``wait_until_tried`` if the first attempt of every route has finished."""
+        if not self._all_tried.is_set() and all(remote.is_tried for remote in self._remotes.values()):
+            self._all_tried.set()
+
     def on_messages(self, _route: RouteConnection, messages: list[PeerMessage]) -> None:
         """Handle messages received from a peer."""
         self._node.hear(PeersReceived(messages))
@@ -473,6 +490,7 @@ class Routes:
         if said != before:
             self._announced = said
             self.announce(said)
+        self.attempted()
 
     def _elsewhere(
         self, ours: tuple[str, ...], theirs: list[tuple[str, ...]], before: tuple[str, ...]

@@ -5,17 +5,20 @@ unknown. Parsing continues after an error. All configuration errors are reported
 nats-server's wording (CFG-GRM-006, CFG-GRM-008).
 """
 
+# ruff: noqa: PLC0415 - this module is loaded before the ports are opened, so it imports as little as possible
+
 from __future__ import annotations
 
 import re
 from collections.abc import Iterator
-from typing import Final, assert_never, final
+from typing import TYPE_CHECKING, Final, assert_never, final
 
 from refjs.server.conf.values import Content, Date, Location, Value
-from refjs.server.options import NotServed
 from refjs.types.quoting import go_quote
-from refjs.types.time_text import parse_duration
 from refjs.types.units import SECOND, Nanos
+
+if TYPE_CHECKING:
+    from refjs.server.options import NotServed
 
 MAP: Final = "map[string]interface {}"
 ARRAY: Final = "[]interface {}"
@@ -53,6 +56,8 @@ class Notes:
 
     def not_served(self) -> tuple[NotServed, ...]:
         """Return the unsupported settings, sorted by location."""
+        from refjs.server.options import NotServed
+
         return tuple(dict.fromkeys(NotServed(name, str(location)) for location, name in sorted(self._not_served)))
 
     def extend(self, other: Notes) -> None:
@@ -195,7 +200,7 @@ class Block:
             return default
         name, value = called or found[0], found[1]
         if isinstance(value.content, str):
-            duration = parse_duration(value.content)
+            duration = _parse_duration(value.content)
             if duration is not None:
                 return duration
             self.note(value, f"error parsing {name}: {bad_duration(value.content)}")
@@ -223,7 +228,7 @@ class Block:
             case float():
                 return int(value.content * SECOND), value
             case str():
-                duration = parse_duration(value.content)
+                duration = _parse_duration(value.content)
                 if duration is None:
                     self.note(value, f"error parsing {where} config, '{name}' {bad_duration(value.content)}")
                     return default, None
@@ -344,3 +349,9 @@ def bad_duration(text: str) -> str:
             return f"time: unknown unit {go_quote(part[1])} in duration {go_quote(text)}"
         position = part.end()
     return f"time: invalid duration {go_quote(text)}"
+
+
+def _parse_duration(text: str) -> Nanos | None:
+    from refjs.types.time_text import parse_duration
+
+    return parse_duration(text)

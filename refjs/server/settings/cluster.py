@@ -8,9 +8,9 @@ from refjs.account.config import Permissions
 from refjs.server.conf.values import Value
 from refjs.server.options import ClusterConfig
 from refjs.server.ports import ANY_HOST
+from refjs.server.settings.addresses import host_and_port
 from refjs.server.settings.authorization import Authorization, authorization
 from refjs.server.settings.block import Block, Notes, entries, go_type
-from refjs.server.settings.listeners import host_and_port
 from refjs.server.settings.rights import permissions
 from refjs.server.settings.tls import tls
 from refjs.server.settings.urls import read_url, redacted

@@ -9,11 +9,11 @@ from refjs.account.claims.nkey import NkeyError, Role, decode_seed, is_public
 from refjs.account.config import UserConfig
 from refjs.server.conf.values import Location, Value
 from refjs.server.options import LeafConfig, LeafRemote, LeafUser
-from refjs.server.ports import ANY_HOST, DEFAULT_LEAF_PORT
+from refjs.server.ports import ANY_HOST
+from refjs.server.settings.addresses import leafnode_address
 from refjs.server.settings.authorization import timeout
 from refjs.server.settings.block import MAP, Block, Notes, conversion, go_type, go_value
 from refjs.server.settings.cluster import compression, write_timeout
-from refjs.server.settings.listeners import Address, host_and_port
 from refjs.server.settings.rights import subjects
 from refjs.server.settings.tls import tls
 from refjs.server.settings.urls import read_url, redacted
@@ -32,7 +32,7 @@ def leafnodes(value: Value | None, notes: Notes) -> LeafConfig | None:
         notes.add(value.location, f"Expected map to define a leafnode, got {go_type(value.content)}")
         return None
     block = Block(value, notes)
-    where = _where(block)
+    where = leafnode_address(block)
     auth = _authorization(block.take("authorization"), notes)
     remotes = block.take("remotes")
     write_timeout(block)
@@ -61,13 +61,6 @@ def leafnodes(value: Value | None, notes: Notes) -> LeafConfig | None:
     )
     block.finish()
     return config
-
-
-def _where(block: Block) -> Address:
-    """Parse the listen address. A host without a port uses the default leaf node port."""
-    named = block.has("host", "net", "listen", "port", "authorization", "tls")
-    where = host_and_port(block)
-    return where._replace(port=DEFAULT_LEAF_PORT) if named and not where.port and where.host else where
 
 
 def _min_version(block: Block) -> str:

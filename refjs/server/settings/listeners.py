@@ -1,78 +1,27 @@
-"""Parses listen addresses and the monitoring and WebSocket settings (CFG-TOP-001, CFG-TOP-009, CFG-WS-001)."""
+"""Parses the monitoring and WebSocket settings (CFG-TOP-009, CFG-WS-001)."""
 
 from __future__ import annotations
 
-import re
 from typing import Final, NamedTuple
 
 from refjs.server.conf.values import Value
 from refjs.server.options import MonitorConfig, WebSocketConfig
 from refjs.server.ports import ANY_HOST
+from refjs.server.settings.addresses import host_and_port, monitor_addresses
 from refjs.server.settings.block import MAP, Block, Notes, bad_duration, conversion, entries, go_type
 from refjs.server.settings.tls import tls
-from refjs.types.digits import read_u64
-from refjs.types.quoting import go_quote
 from refjs.types.time_text import parse_duration
 from refjs.types.units import SECOND, Nanos
 
-_HOST: Final = re.compile(r"\[[^\[\]]*\]|[^\[\]:]*")
 _HANDSHAKE_TIMEOUT: Final = 2 * SECOND
 _ORIGINS: Final = ("allowed_origins", "allowed_origin", "allow_origins", "allow_origin", "origins", "origin")
 
 
-class Address(NamedTuple):
-    """A listen address. ``host`` is ``None`` if no host is configured."""
-
-    host: str | None
-    port: int
-
-
-def address(block: Block, name: str) -> Address | None:
-    """Parse a field that holds a port or ``host:port``. Return ``None`` if the field is missing or invalid."""
-    value = block.take(name)
-    if value is None:
-        return None
-    match value.content:
-        case bool():
-            pass
-        case int():
-            return Address(None, value.content)
-        case str():
-            host, colon, port = value.content.rpartition(":")
-            if not colon or _HOST.fullmatch(host) is None:
-                block.note(value, f"could not parse address string {go_quote(value.content)}")
-                return None
-            number = read_u64((port[1:] if port[:1] in ("+", "-") else port).encode())
-            if number is None:
-                block.note(value, f"could not parse port {go_quote(port)}")
-                return None
-            return Address(host.strip("[]"), -number if port.startswith("-") else number)
-        case _:
-            pass
-    block.note(value, f"expected port or host:port, got {go_type(value.content)}")
-    return None
-
-
-def host_and_port(block: Block) -> Address:
-    """Parse the ``host``, ``port`` and ``listen`` fields. ``listen`` overrides ``host`` and ``port``."""
-    host, port = block.text("host", "net"), block.integer("port")
-    listen = address(block, "listen")
-    if listen is None:
-        return Address(host or None, port)
-    return Address(listen.host if listen.host is not None else host or None, listen.port)
-
-
 def monitor(block: Block) -> MonitorConfig:
     """Parse the settings of the monitoring listeners."""
-    port, tls_port = block.integer("http_port", "monitor_port"), block.integer("https_port")
-    plain, secured = address(block, "http"), address(block, "https")
-    return MonitorConfig(
-        (plain.host or "") if plain is not None else "",
-        plain.port if plain is not None else port,
-        (secured.host or "") if secured is not None else "",
-        secured.port if secured is not None else tls_port,
-        _base_path(block.text("http_base_path")),
-    )
+    plain, secured = monitor_addresses(block)
+    base_path = _base_path(block.text("http_base_path"))
+    return MonitorConfig(plain.host or "", plain.port, secured.host or "", secured.port, base_path)
 
 
 def _base_path(path: str) -> str:

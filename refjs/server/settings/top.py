@@ -28,6 +28,7 @@ from refjs.server.options import (
 )
 from refjs.server.ports import ANY_HOST, DEFAULT_PORT
 from refjs.server.settings.accounts import accounts
+from refjs.server.settings.addresses import host_and_port
 from refjs.server.settings.authorization import Authorization, authorization, check_choice
 from refjs.server.settings.block import Block, Notes, conversion, entries, go_type
 from refjs.server.settings.check import wants_extension
@@ -35,7 +36,7 @@ from refjs.server.settings.cluster import cluster, write_timeout
 from refjs.server.settings.imports import check_sharing, with_account_hashes
 from refjs.server.settings.jetstream import JetStreamBlock, jetstream
 from refjs.server.settings.leafnodes import leafnodes
-from refjs.server.settings.listeners import host_and_port, monitor, websocket
+from refjs.server.settings.listeners import monitor, websocket
 from refjs.server.settings.mappings import mappings
 from refjs.server.settings.operator import allowed_algorithms, operator_mode
 from refjs.server.settings.tls import tls
@@ -55,13 +56,14 @@ EMPTY: Final = "config has no values or is empty"
 _JETSTREAM_TWICE: Final = "Duplicate 'store_dir' configuration"
 
 
-def read_config(path: str, store_dir: str = "") -> ServerOptions:
+def read_config(path: str, store_dir: str = "", parsed: dict[str, Value] | None = None) -> ServerOptions:
     """Return the server options from the configuration file ``path``.
 
     Raise a ``ConfigError`` that lists every error in the configuration file. If ``store_dir`` was given on the command
-    line, the configuration file must not set a store directory too.
+    line, the configuration file must not set a store directory too. ``parsed`` is the content of the file, if the
+    caller has already parsed it.
     """
-    values = parse_file(path, os.environ)
+    values = parse_file(path, os.environ) if parsed is None else parsed
     notes = Notes()
     options = _options(values, path, notes)
     if store_dir and options.store_dir:

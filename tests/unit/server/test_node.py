@@ -125,7 +125,8 @@ class Harness:
             await asyncio.wait_for(scenario(self), 120)
         finally:
             server.close()
-            self.node.close()
+            self.node.stop()
+            self.node.close_connections()
             await asyncio.sleep(0)
             self.log.close()
 

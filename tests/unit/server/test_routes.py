@@ -79,7 +79,7 @@ async def _open(log: Log, config: ClusterConfig) -> AsyncIterator[Routes]:
     await routes.open(node)
     yield routes
     routes.close()
-    node.close()
+    node.stop()
 
 
 def _come(routes: Routes, guest: Hello, *, gone: bool = False) -> Wire:

@@ -53,6 +53,7 @@ def test_the_version_is_told_at_once() -> None:
         "refjs.cli.main",
         "refjs.server.commands",
         "refjs.server.commands.command_line",
+        "refjs.server.commands.early_ports",
         "refjs.server.commands.flags",
         "refjs.server.commands.process",
         "refjs.server.layers",
@@ -89,6 +90,31 @@ def test_ports_open_before_the_server_is_loaded() -> None:
     ] == []
     unused = ("refjs.stream.", "refjs.consumer.", "refjs.raft.", "refjs.jetstream.", "refjs.account.claims.trust")
     assert [name for name in ours if name.startswith(unused)] == []
+
+
+_AT_BIND: Final = """
+import os, sys
+
+def report(event, _arguments):
+    if event == "socket.bind":
+        print(*sys.modules, flush=True)
+        os._exit(0)
+
+sys.addaudithook(report)
+from refjs.cli.main import main
+main(["serve", *sys.argv[1:]])
+"""
+_SLOW_TO_LOAD: Final = {"asyncio", "dataclasses", "encodings.idna", "hashlib", "inspect", "json", "pathlib"}
+
+
+def test_ports_open_before_the_settings_are_loaded(tmp_path: Path) -> None:
+    """With a configuration file, the first port is bound before any slow module has been imported."""
+    config = tmp_path / "server.conf"
+    config.write_text('listen: "127.0.0.1:-1"\njetstream: true\naccounts { A { users: [{user: a, password: b}] } }\n')
+    command = [sys.executable, "-S", "-c", _AT_BIND, "-c", str(config)]
+    loaded = subprocess.run(command, capture_output=True, text=True, check=True, env=ENVIRONMENT).stdout.split()
+    assert "refjs.server.conf.parser" in loaded
+    assert {*_SLOW_TO_LOAD, "refjs.server.options"} & set(loaded) == set()
 
 
 @pytest.mark.req("PRO-INF-002")

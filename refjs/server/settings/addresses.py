@@ -1,0 +1,71 @@
+"""Parses the addresses of the listeners (CFG-TOP-001, CFG-TOP-009).
+
+This module is loaded before the ports are opened (``commands.early_ports``), so it imports as little as possible.
+"""
+
+from __future__ import annotations
+
+import re
+from typing import Final, NamedTuple
+
+from refjs.server.ports import DEFAULT_LEAF_PORT
+from refjs.server.settings.block import Block, go_type
+from refjs.types.digits import read_u64
+from refjs.types.quoting import go_quote
+
+_HOST: Final = re.compile(r"\[[^\[\]]*\]|[^\[\]:]*")
+
+
+class Address(NamedTuple):
+    """A listen address. ``host`` is ``None`` if no host is configured."""
+
+    host: str | None
+    port: int
+
+
+def address(block: Block, name: str) -> Address | None:
+    """Parse a field that holds a port or ``host:port``. Return ``None`` if the field is missing or invalid."""
+    value = block.take(name)
+    if value is None:
+        return None
+    match value.content:
+        case bool():
+            pass
+        case int():
+            return Address(None, value.content)
+        case str():
+            host, colon, port = value.content.rpartition(":")
+            if not colon or _HOST.fullmatch(host) is None:
+                block.note(value, f"could not parse address string {go_quote(value.content)}")
+                return None
+            number = read_u64((port[1:] if port[:1] in ("+", "-") else port).encode())
+            if number is None:
+                block.note(value, f"could not parse port {go_quote(port)}")
+                return None
+            return Address(host.strip("[]"), -number if port.startswith("-") else number)
+        case _:
+            pass
+    block.note(value, f"expected port or host:port, got {go_type(value.content)}")
+    return None
+
+
+def host_and_port(block: Block) -> Address:
+    """Parse the ``host``, ``port`` and ``listen`` fields. ``listen`` overrides ``host`` and ``port``."""
+    host, port = block.text("host", "net"), block.integer("port")
+    listen = address(block, "listen")
+    if listen is None:
+        return Address(host or None, port)
+    return Address(listen.host if listen.host is not None else host or None, listen.port)
+
+
+def leafnode_address(block: Block) -> Address:
+    """Parse the address of the ``leafnodes`` block. A host without a port uses the default leaf node port."""
+    named = block.has("host", "net", "listen", "port", "authorization", "tls")
+    where = host_and_port(block)
+    return where._replace(port=DEFAULT_LEAF_PORT) if named and not where.port and where.host else where
+
+
+def monitor_addresses(block: Block) -> tuple[Address, Address]:
+    """Parse the addresses of the HTTP and HTTPS monitoring listeners. A disabled listener has port 0."""
+    port, tls_port = block.integer("http_port", "monitor_port"), block.integer("https_port")
+    return address(block, "http") or Address(None, port), address(block, "https") or Address(None, tls_port)
