@@ -17,7 +17,7 @@ from typing import Final, NamedTuple, TypeAlias, final
 from refjs.conform.hunting.scheduler import FAST, Comparison
 from refjs.conform.hunting.scripts import Need
 from refjs.conform.link import SocketLink, TargetError
-from refjs.conform.owned import OwnedServer
+from refjs.conform.owned import OwnedServer, setups
 from refjs.conform.traces.compare import ANY_TIME, compare_as, observe
 from refjs.conform.traces.lockstep import Pace
 from refjs.conform.traces.normalize import said
@@ -26,7 +26,7 @@ from refjs.conform.traces.replay import find
 from refjs.conform.traces.run import Finding, try_here
 from refjs.conform.traces.stage import Performer, Stage
 from refjs.conform.traces.stretch import stretched
-from refjs.conform.traces.trace import Request, Restart, Trace
+from refjs.conform.traces.trace import Request, Restart, Trace, restarts_of, setups_of
 from refjs.types.profile import DEFAULT, Profile
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 
@@ -65,6 +65,8 @@ _TIMERS: Final = frozenset({"Nats-Schedule", "Nats-TTL"})
 """The message headers that make the server start a timer of at least one second."""
 _SHARING: Final = 100
 """The maximum number of traces that are played together, so that one server restart serves all of them."""
+_WAITING: Final = 2 * _SHARING
+"""The maximum number of traces that wait for a batch with the same restarts."""
 _TRIES: Final = 3
 """The maximum number of attempts for a trace whose result is inconclusive because the machine is busy."""
 
@@ -86,6 +88,12 @@ class Target(NamedTuple):
     """
     strict: bool = True
     """Whether differences that no official client acts on count as differences."""
+    reset: Callable[[], None] | None = None
+    """A function that starts the server with an empty store and its default settings."""
+
+    def owning(self, server: OwnedServer) -> Target:
+        """Return a copy that can restart and reconfigure ``server``."""
+        return self._replace(restart=restarter(server), reset=server.reset)
 
     def comparison(self, need: Need) -> Comparison:
         """Return a new ``Comparison`` for traces that need restarts, real time or neither, as ``need`` says."""
@@ -105,7 +113,7 @@ def restarter(server: OwnedServer) -> Restarter:
     def restart(step: Restart) -> None:
         if server.crash_log() is not None:
             raise TargetError("The server crashed or hung before a planned restart.")
-        server.restart(kill=step.kill)
+        setups.perform(server, step)
 
     return restart
 
@@ -298,20 +306,20 @@ class InTime(_Concurrent):
         return _OnSchedule(stretched(trace, factor)), evaluate
 
 
-def _kills(trace: Trace) -> list[bool]:
-    return [step.kill for step in trace.steps if isinstance(step, Restart)]
-
-
 @final
 class Interrupted(Comparison):
-    """Plays traces that restart the server. The traces run in batches, so that one restart serves many traces."""
+    """Plays traces that restart the server. The traces run in batches, so that one restart serves many traces.
+
+    Each trace gets exactly the restarts that it asks for. A kill in place of a clean shutdown would hide the bugs in the
+    files that only a clean shutdown writes.
+    """
 
     def __init__(self, target: Target) -> None:
         self._target = target
         self._next: dict[str, tuple[Trace, int]] = {}
 
     def has_room(self) -> bool:
-        return len(self._next) < _SHARING
+        return len(self._next) < _WAITING
 
     def begin(self, trace: Trace, speed: int) -> str:
         prefix = _new_prefix()
@@ -320,24 +328,35 @@ class Interrupted(Comparison):
 
     def turn(self) -> Mapping[str, Finding | None]:
         target = self._target
-        # Traces that must be played slowly are rare, so run the slowest batch first.
-        speed = max(speed for _, speed in self._next.values())
-        batch = {prefix: trace for prefix, (trace, wanted) in self._next.items() if wanted == speed}
-        if speed != FAST:
-            # If one trace kills the server, it is killed for the whole batch. A trace that is being confirmed must
-            # get exactly the restarts that it asks for.
-            kills = _kills(next(iter(batch.values())))
-            batch = {prefix: trace for prefix, trace in batch.items() if _kills(trace) == kills}
-        self._next = {prefix: each for prefix, each in self._next.items() if prefix not in batch}
-        slower = [stretched(trace, target.factors[speed]) for trace in batch.values()]
+        batch = {prefix: self._next.pop(prefix) for prefix in self._choose()}
+        slower = [stretched(trace, target.factors[speed]) for trace, speed in batch.values()]
         link = SocketLink(target.url)
         try:
-            recordings = play(link, slower, list(batch), _clock_offset(), target.restart, checks=True)
+            recordings = play(link, slower, list(batch), _clock_offset(), target.restart, checks=True, login=setups.login)
         finally:
             link.close_all()
         if any(LOST in each.errors for each in recordings):
             check_alive(target.url)
-        return {each.prefix: _find_timed(target, batch[each.prefix], speed, each, jitter=True) for each in recordings}
+        if target.reset is not None and any(map(setups_of, slower)):
+            target.reset()
+        return {each.prefix: _find_timed(target, *batch[each.prefix], each, jitter=True) for each in recordings}
+
+    def _choose(self) -> list[str]:
+        """Return the prefixes of the next batch, in which the restarts of each trace begin like those of the others.
+
+        The traces that confirm a difference are slow and go first. New traces fill up their batch.
+        """
+        waiting = sorted(self._next.items(), key=lambda each: -each[1][1])
+        first, slowest = waiting[0][1]
+        longest, is_configured = restarts_of(first), bool(setups_of(first))
+        chosen: list[str] = []
+        for prefix, (trace, speed) in waiting:
+            own = restarts_of(trace)
+            fits = own[: len(longest)] == longest[: len(own)] and bool(setups_of(trace)) == is_configured
+            if fits and speed in {slowest, FAST} and len(chosen) < _SHARING:
+                chosen.append(prefix)
+                longest = max(longest, own, key=len)
+        return chosen
 
     def close(self) -> None:
         self._next.clear()

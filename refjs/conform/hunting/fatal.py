@@ -5,12 +5,12 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from contextlib import closing
 
-from refjs.conform.hunting.comparisons import UNSTRETCHED, Target, check_alive, restarter
+from refjs.conform.hunting.comparisons import UNSTRETCHED, Target, check_alive
 from refjs.conform.hunting.scheduler import Batch, Scheduler, Task
 from refjs.conform.hunting.scripts import Need, need_of
 from refjs.conform.link import TargetError
 from refjs.conform.owned import OwnedServer
-from refjs.conform.traces.trace import Trace
+from refjs.conform.traces.trace import Trace, configures
 
 
 def find_fatal(server: OwnedServer, suspects: Sequence[Trace], is_over: Callable[[], bool]) -> Trace | None:
@@ -28,12 +28,14 @@ def find_fatal(server: OwnedServer, suspects: Sequence[Trace], is_over: Callable
 
 
 def _revive(server: OwnedServer) -> None:
-    """Restart ``server``. If the server fails to start with its existing store, start it with an empty store."""
+    """Restart ``server``. Use an empty store if a trace has configured it, or if it fails to start with its store."""
     try:
-        server.restart(kill=True)
+        if not server.configured:
+            server.restart(kill=True)
+            return
     except TargetError:
-        server.forget()
-        server.start()
+        pass
+    server.reset()
 
 
 def _smallest(server: OwnedServer, trace: Trace, is_over: Callable[[], bool]) -> Trace:
@@ -41,7 +43,7 @@ def _smallest(server: OwnedServer, trace: Trace, is_over: Callable[[], bool]) ->
     steps = list(trace.steps)
     for step in reversed(trace.steps):
         left = [each for each in steps if each is not step]
-        if not is_over() and left and _ends(server, [Trace(steps=left, end=trace.end)]):
+        if not is_over() and left and not configures(step) and _ends(server, [Trace(steps=left, end=trace.end)]):
             steps = left
     return Trace(steps=steps, end=trace.end)
 
@@ -52,7 +54,7 @@ def _ends(server: OwnedServer, traces: Sequence[Trace]) -> bool:
     def play_once() -> Task[None]:
         yield Batch(traces)
 
-    target = Target(server.target, restart=restarter(server), factors=UNSTRETCHED, at_first=len(traces))
+    target = Target(server.target, factors=UNSTRETCHED, at_first=len(traces)).owning(server)
     try:
         with closing(Scheduler(target.comparison(max(map(need_of, traces), key=list(Need).index)))) as scheduler:
             scheduler.run(iter([play_once()]))

@@ -1,8 +1,8 @@
 """Runs a hunt, which is a time-limited search for bugs in one server.
 
-A hunt runs the vectors first. It then starts three search processes, which play generated cases and random traces:
-one without timers, one with timers and one with restarts. A restart takes as long as hundreds of other cases, so the
-third search waits until the first has started all its generated cases, or until 40 % of the budget has passed.
+A hunt runs the vectors first. It then starts search processes, which play generated cases and random traces: one
+without timers, one with timers and three with restarts. The searches with restarts wait until the first search has
+started all its generated cases, or until 15 % of the budget has passed.
 """
 
 from __future__ import annotations
@@ -22,8 +22,8 @@ from refjs.conform.access import at_any_port
 from refjs.conform.check_server import survey_server
 from refjs.conform.corpus import Entry
 from refjs.conform.deviation import Deviation
-from refjs.conform.hunting.scripts import Need
-from refjs.conform.hunting.search import Caught, Done, Fatal, Message, Search, Stopped, Through, search
+from refjs.conform.hunting.scripts import Need, Part
+from refjs.conform.hunting.search import Caught, Done, Fatal, Message, Search, Stopped, Through, Untried, search
 from refjs.conform.hunting.verdicts import Operated, check_vectors, portions
 from refjs.conform.internal_error import InternalError, recorded
 from refjs.conform.levels import Level
@@ -42,7 +42,7 @@ from refjs.lazy_dataclass import dataclass
 _SPAWN: Final = get_context("spawn")
 _LEAST: Final = 5.0
 """The minimum time in seconds to search for bugs, even if the test vectors have used up the time budget."""
-_UNINTERRUPTED: Final = 0.4
+_UNINTERRUPTED: Final = 0.15
 """The fraction of the time budget for which tests that restart the server wait for the faster tests to finish."""
 _GRACE: Final = 20.0
 """A search process is terminated if it overruns its deadline by this number of seconds."""
@@ -74,7 +74,7 @@ class Hunt:
     _of_vectors: list[Deviation] = field(default_factory=list)
     _of_traces: list[Deviation] = field(default_factory=list)
     _passes: Passes | None = None
-    _caught: dict[Need, list[Trace]] = field(default_factory=dict)
+    _caught: dict[Connection, list[Trace]] = field(default_factory=dict)
     """The trace of each difference that a search has sent, in order of arrival."""
     _running: dict[Connection, Need] = field(default_factory=dict)
     """The searches that have not sent their final message."""
@@ -113,7 +113,7 @@ class Hunt:
                 f"The search {need.description} was stopped before it finished." for need in self._running.values()
             ]
             if not self.command and not self._selection.is_empty:
-                self.results.untried.append("No trace restarted the server, because that needs --start.")
+                self.results.untried.append("No trace restarted or configured the server, because that needs --start.")
 
     def _stop(self, searches: dict[Connection, BaseProcess]) -> None:
         """Terminate the searches that are still running, and collect the results that they send as they exit."""
@@ -148,7 +148,8 @@ class Hunt:
         self._begin(searches, Need.TIME, end)
         if self.command:
             self._listen(searches, interrupted, lambda: self._is_through)
-            self._begin(searches, Need.RESTARTS, end)
+            for part in (Part.STOPS, Part.KILLS, Part.SETUPS):
+                self._begin(searches, Need.RESTARTS, end, part)
             while len(operated) and time.monotonic() < end:
                 began = time.monotonic()
                 self._check_operated(operated)
@@ -221,7 +222,7 @@ class Hunt:
         """Return the number of seconds since the hunt started."""
         return round(time.monotonic() - self._began, 1)
 
-    def _begin(self, searches: dict[Connection, BaseProcess], need: Need, end: float) -> None:
+    def _begin(self, searches: dict[Connection, BaseProcess], need: Need, end: float, part: Part = Part.ALL) -> None:
         """Start a search in a child process, which sends its findings through a pipe until the time ``end``."""
         if self._selection.is_empty:
             self._is_through = True
@@ -229,7 +230,7 @@ class Hunt:
         ours, theirs = _SPAWN.Pipe(duplex=False)
         seconds = end - time.monotonic()
         task = Search(
-            need, self._location, self.command, self.release, self.seed, seconds, self._selection, self.strict
+            need, self._location, self.command, self.release, self.seed, seconds, self._selection, self.strict, part
         )
         process = _SPAWN.Process(target=search, args=(task, theirs))
         process.start()
@@ -272,8 +273,10 @@ class Hunt:
                 self.results.errors.append(message)
             case Stopped():
                 self.results.untried.append(f"The search {message.need.description} ended early. {message.reason}")
+            case Untried():
+                self.results.untried.append(message.text)
             case Caught(need, finding, case, minimal):
-                self._caught.setdefault(need, []).append(finding.trace)
+                self._caught.setdefault(connection, []).append(finding.trace)
                 with recorded(self.results.errors, "describing a difference"):
                     self._of_traces += failures.of_trace(finding, case, needs=need.value, minimal=minimal)
                 self._regroup()
@@ -282,16 +285,16 @@ class Hunt:
                 self._regroup()
             case Done():
                 del self._running[connection]
-                self._note_done(message)
+                self._note_done(message, self._caught.pop(connection, []))
 
-    def _note_done(self, done: Done) -> None:
+    def _note_done(self, done: Done, caught: Sequence[Trace]) -> None:
         self.played += done.played
-        explains = dict(zip(map(id, self._caught.get(done.need, ())), done.explains, strict=False))
+        explains = dict(zip(map(id, caught), done.explains, strict=False))
         self._of_traces = [
             replace(each, explains=explains.get(id(each.trace), each.explains)) for each in self._of_traces
         ]
         self._regroup()
-        kind = done.need.description
+        kind = done.need.description + done.part.value
         if done.cases_left:
             self.results.untried.append(f"The hunt did not reach {counted(done.cases_left, 'generated case')} {kind}.")
         if done.unexamined:

@@ -19,12 +19,12 @@ from refjs.conform import vector
 from refjs.conform.check_server import link_factory, reached
 from refjs.conform.corpus import OTHER_RELEASE, Entry, reason_to_skip
 from refjs.conform.deviation import Deviation
-from refjs.conform.hunting.comparisons import RESTARTING, UNSTRETCHED, Target, is_alive, restarter
+from refjs.conform.hunting.comparisons import RESTARTING, UNSTRETCHED, Target, is_alive
 from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, Scheduler, Task, confirm
 from refjs.conform.hunting.scripts import Need
 from refjs.conform.interpreter import VectorRun
 from refjs.conform.link import TargetError
-from refjs.conform.owned import OwnedServer
+from refjs.conform.owned import OwnedServer, setups
 from refjs.conform.redaction import Secrets
 from refjs.conform.reports import failures
 from refjs.conform.reports.identity import symptom_of
@@ -130,7 +130,12 @@ def _of_trace(test: Mapping[str, Any], url: str | None, start: str | None) -> At
         server = None if start is None else stack.enter_context(OwnedServer(start, url))
         address = url or "" if server is None else server.target
         release = probe(link_factory(address), test.get("release")).checked_as
-        target = Target(address, profile(release), server and restarter(server), strict=bool(test.get("strict")))
+        target = Target(address, profile(release), strict=bool(test.get("strict")))
+        if server is not None:
+            target = target.owning(server)
+            for setup in dict.fromkeys(each.shared() for each in trace.setups_of(played)):
+                if reason := setups.obstacle(server, setup):
+                    return Attempt(Result.UNDECIDED, f"This reproduction configures the server. {reason}")
         if is_crash or need is Need.RESTARTS:
             target = target._replace(factors=UNSTRETCHED if is_crash else RESTARTING)
         error, finding = "", None

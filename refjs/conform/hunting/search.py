@@ -6,26 +6,28 @@ import os
 import signal
 import sys
 import time
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Iterator
 from contextlib import nullcontext, suppress
+from functools import cache, partial
 from itertools import takewhile
 from multiprocessing.connection import Connection
 from typing import Final, NamedTuple, TypeAlias, final
 
 from refjs.conform.hunting.causes import Cause, Causes
-from refjs.conform.hunting.comparisons import RESTARTING, Target, is_alive, restarter
+from refjs.conform.hunting.comparisons import RESTARTING, Target, is_alive
 from refjs.conform.hunting.fatal import find_fatal
 from refjs.conform.hunting.scheduler import Scheduler
-from refjs.conform.hunting.scripts import Need, at_random, generated
+from refjs.conform.hunting.scripts import Need, Part, at_random, generated
 from refjs.conform.hunting.triage import Triage
 from refjs.conform.internal_error import InternalError
 from refjs.conform.link import TargetError
-from refjs.conform.owned import OwnedServer
+from refjs.conform.owned import OwnedServer, setups
+from refjs.conform.report import counted
 from refjs.conform.selection import Selection
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.run import Finding
-from refjs.conform.traces.trace import Trace
+from refjs.conform.traces.trace import Trace, setups_of
 from refjs.types.profile import Profile, profile
 
 _NICE: Final = 5
@@ -53,6 +55,7 @@ class Search(NamedTuple):
     seconds: float
     selection: Selection = Selection()
     strict: bool = False
+    part: Part = Part.ALL
 
 
 class Caught(NamedTuple):
@@ -80,6 +83,12 @@ class Stopped(NamedTuple):
     reason: str
 
 
+class Untried(NamedTuple):
+    """A message that says which cases the server cannot be configured for, and why."""
+
+    text: str
+
+
 class Through(NamedTuple):
     """A message that reports that a search has started all generated cases and continues with random traces."""
 
@@ -97,9 +106,10 @@ class Done(NamedTuple):
     """The number of generated cases that were not started."""
     unexamined: int
     """The number of differences that were neither reported nor attributed to a reported one."""
+    part: Part = Part.ALL
 
 
-Message: TypeAlias = Caught | Fatal | Stopped | Through | Done | InternalError
+Message: TypeAlias = Caught | Fatal | Stopped | Untried | Through | Done | InternalError
 
 
 def search(task: Search, out: Connection) -> None:
@@ -135,7 +145,7 @@ class Searcher:
             self._send_error(error)
         finally:  # This also runs if the parent terminates the search.
             explains = tuple(cause.explains for cause in self._causes)
-            self._send(Done(task.need, self._played, explains, len(self._generated), self._causes.unexamined))
+            self._send(Done(task.need, self._played, explains, len(self._generated), self._causes.unexamined, task.part))
 
     def _is_over(self, share: float = 1.0) -> bool:
         return time.monotonic() > self._began + share * self._task.seconds or os.getppid() != self._parent
@@ -144,8 +154,9 @@ class Searcher:
         task = self._task
         target = Target(server.target if server else task.url, profile(task.release), strict=task.strict)
         if server is not None and task.need is Need.RESTARTS:
-            target = target._replace(restart=restarter(server), factors=RESTARTING)
-        self._generated += task.selection.of_generated(generated(task.need, target.profile, task.seed))
+            target = target.owning(server)._replace(factors=RESTARTING)
+        chosen = (case for case in generated(task.need, target.profile, task.seed) if task.part.includes(case.trace))
+        self._generated += self._possible(server, task.selection.of_generated(chosen))
         scheduler = Scheduler(target.comparison(task.need))
         triage = Triage(scheduler, self._causes, self._send_cause)
         cases = takewhile(lambda _: not self._is_over(_FRESH), self._cases(target.profile))
@@ -164,6 +175,23 @@ class Searcher:
         finally:
             self._played = scheduler.played
             triage.finish()
+
+    def _possible(self, server: OwnedServer | None, cases: Iterator[Case]) -> Iterator[Case]:
+        """Yield the cases whose set-ups the server supports, and report the others as not tried."""
+        obstacle = cache(partial(setups.obstacle, server)) if server else lambda _: "They need --start."
+        left_out = Counter[tuple[str, str]]()
+        reasons: dict[str, str] = {}
+        for case in cases:
+            for setup in setups_of(case.trace):
+                kind = " and ".join(setup.kinds())
+                # One failure rules out a kind of set-up, because a server that does not start may take long to fail.
+                if reason := reasons.get(kind) or obstacle(setup.shared()):
+                    left_out[kind, reasons.setdefault(kind, reason)] += 1
+                    break
+            else:
+                yield case
+        for (kind, reason), count in left_out.items():
+            self._send(Untried(f"The hunt did not try {counted(count, 'generated case')} with {kind}. {reason}"))
 
     def _examine_crash(self, server: OwnedServer | None, scheduler: Scheduler, error: TargetError) -> Trace | None:
         """Report that the server is down, and return the trace that brings it down, if there is one."""
@@ -189,7 +217,7 @@ class Searcher:
         self._send(Through(task.need))
         if sys.platform != "win32":
             os.nice(_NICE)
-        yield from task.selection.of_random(at_random(task.need, task.seed, release))
+        yield from task.selection.of_random(at_random(task.need, task.seed, release, task.part))
 
     def _send_cause(self, cause: Cause, case: Case) -> None:
         self._send(Caught(self._task.need, cause.finding, case, cause.minimal))

@@ -15,7 +15,7 @@ from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, Batch, Task, confir
 from refjs.conform.hunting.symptoms import Symptom, shows, symptom_of
 from refjs.conform.matching import Json
 from refjs.conform.traces.run import Finding
-from refjs.conform.traces.trace import Request, Step, Trace
+from refjs.conform.traces.trace import Request, Restart, Step, Trace, configures
 
 _PACE: Final = 15
 _SETTLE: Final = 300
@@ -26,6 +26,7 @@ _STEP: Final = "step"
 _GAP: Final = "gap"
 _HEADER: Final = "header"
 _KEY: Final = "key"
+_SETUPS: Final = "setups"
 
 
 class _Edit(NamedTuple):
@@ -85,7 +86,10 @@ def _size(trace: Trace) -> tuple[int, int, int]:
 
 
 def _whole_steps(trace: Trace) -> Iterator[_Edit]:
-    return (_Edit(index, _STEP) for index in reversed(range(len(trace.steps))))
+    """Yield the removal of each step. Set-ups are removed only all together, because each depends on the last."""
+    yield from (_Edit(index, _STEP) for index in reversed(range(len(trace.steps))) if not configures(trace.steps[index]))
+    if any(map(configures, trace.steps)) and not any(step.account for step in trace.steps):
+        yield _Edit(-1, _SETUPS)
 
 
 def _parts(trace: Trace) -> Iterator[_Edit]:
@@ -113,13 +117,15 @@ def _apply(trace: Trace, edits: Sequence[_Edit]) -> Trace:
     gaps = {edit.at for edit in edits if edit.kind == _GAP}
     steps: list[Step] = []
     earlier = last = 0
+    is_plain = any(edit.kind == _SETUPS for edit in edits)
     for index, step in enumerate(trace.steps):
         if index in gaps:
             earlier += max(step.at - last - _PACE, 0)
         last = step.at
         if index not in dropped:
             parts = [edit for edit in edits if edit.at == index]
-            steps.append(_without(msgspec.structs.replace(step, at=step.at - earlier), parts))
+            kept = Restart(at=0, kill=step.kill) if is_plain and isinstance(step, Restart) else step
+            steps.append(_without(msgspec.structs.replace(kept, at=step.at - earlier), parts))
     if len(trace.steps) in gaps:
         earlier += trace.end - last - _SETTLE
     return Trace(steps=steps, end=trace.end - earlier)

@@ -88,6 +88,8 @@ def _parts(step: Step) -> Iterator[str]:
         yield from (f"{name} {member}" for member in members(step.json))
     elif isinstance(step, Subscribe) and step.queue:
         yield f"{name} queue"
+    elif isinstance(step, Restart) and step.setup is not None:
+        yield from (f"setup {kind}" for kind in step.setup.kinds())
 
 
 def members(value: Json, path: str = "") -> Iterator[str]:

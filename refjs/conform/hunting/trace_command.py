@@ -17,7 +17,7 @@ from rich.console import Console
 
 from refjs.conform.hunting.campaign import Campaign, Source
 from refjs.conform.hunting.check import shrink_all
-from refjs.conform.hunting.comparisons import UNSTRETCHED, Target, restarter
+from refjs.conform.hunting.comparisons import UNSTRETCHED, Target
 from refjs.conform.limits import MAX_SEED, whole_number
 from refjs.conform.owned import OwnedServer
 from refjs.conform.redaction import Secrets
@@ -108,7 +108,7 @@ def run(args: argparse.Namespace, console: Console) -> int:
         with ExitStack() as stack, Progress("Playing traces", count) as progress:
             if args.restarts is not None:
                 server = stack.enter_context(OwnedServer(args.restarts, args.against))
-                target = target._replace(restart=restarter(server))
+                target = target.owning(server)
             campaign.run(target, count, progress, jobs=1 if args.restarts or args.file else args.jobs)
             found = _distinct(campaign.findings)
             if found and not args.no_shrink and args.file is None:

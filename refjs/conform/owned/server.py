@@ -29,6 +29,7 @@ _PORT: Final = ANY_PORT
 _STORE: Final = "{store}"
 _CONFIG: Final = "{config}"
 _ADAPTED: Final = re.compile(r"\{config(?P<suffix>\.\w{1,9})?:(?P<adapter>[^{}]+)\}")
+_EARLIER: Final = re.compile(r"\{earlier:(?P<program>[^{}]+)\}")
 _PORTS: Final = range(15_000, 32_000)
 _START_SECONDS: Final = 60.0
 _STOP_SECONDS: Final = 20.0
@@ -56,6 +57,7 @@ class OwnedServer:
     to listen on and ``{store}`` with a storage directory. ``{config}`` is replaced with the path of a nats-server
     configuration file that sets both the port and the storage directory. With ``{config:ADAPTER}`` or
     ``{config.SUFFIX:ADAPTER}``, the command ADAPTER converts that file to the server's own format.
+    ``{earlier:PROGRAM}`` is removed from the command. While ``is_earlier`` is set, PROGRAM replaces the first word.
 
     ``url`` is the address at which clients reach the server. If ``url`` is omitted, the server gets a free port on
     127.0.0.1, and the start command must contain ``{port}`` or ``{config}``. The server also gets a free port if
@@ -69,7 +71,13 @@ class OwnedServer:
         adapted = _ADAPTED.search(command)
         self._adapter = adapted["adapter"] if adapted else ""
         self._suffix = (adapted and adapted["suffix"]) or ".conf"
-        self._words = _words(_ADAPTED.sub(_CONFIG, command))
+        earlier = _EARLIER.search(command)
+        self._earlier = _words(earlier["program"]) if earlier else []
+        self.has_earlier = earlier is not None
+        """Whether the start command names an earlier program, whose stores the server must be able to open."""
+        self.is_earlier = False
+        """Whether the next start runs the earlier program."""
+        self._words = _words(_EARLIER.sub("", _ADAPTED.sub(_CONFIG, command)))
         self._command = public_command(command)
         self._secrets = Secrets.of(url, command)
         self._url = url or f"nats://{HOST}:{_PORT}"
@@ -147,7 +155,7 @@ class OwnedServer:
     @property
     def configured(self) -> bool:
         """Whether the server has custom settings in addition to its default configuration."""
-        return bool(self._settings)
+        return bool(self._settings) or self.is_earlier
 
     def join(self, cluster: Mapping[str, Json]) -> None:
         """Set the ``cluster`` configuration block, which takes effect at the server's next start."""
@@ -227,8 +235,14 @@ class OwnedServer:
         """Kill the server, delete its store and discard its custom settings."""
         self._end(signal.SIGKILL)
         shutil.rmtree(self._store, ignore_errors=True)
-        self._settings = {}
+        self._settings, self.is_earlier = {}, False
         self._is_placed = self._has_url
+
+    def reset(self) -> None:
+        """Start the server at the same address with an empty store and without custom settings."""
+        self.forget()
+        self._is_placed = True
+        self.start()
 
     def close(self) -> None:
         """Stop the server, kill it if it does not exit quickly, and delete its temporary directory."""
@@ -259,7 +273,7 @@ class OwnedServer:
             _STORE: str(self._store),
             _CONFIG: str(self._config),
         }
-        words = self._words
+        words = [*self._earlier, *self._words[1:]] if self.is_earlier else self._words
         for placeholder, value in substitutions.items():
             words = [word.replace(placeholder, value) for word in words]
         return words

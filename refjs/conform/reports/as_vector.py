@@ -24,7 +24,7 @@ from refjs.conform.traces.builder import Case
 from refjs.conform.traces.compare import UNORDERED
 from refjs.conform.traces.play import Heard, Recording
 from refjs.conform.traces.run import record_here
-from refjs.conform.traces.trace import MARK, REST, Ack, Confirm, Request, Restart, Step, Subscribe, Trace, Unsubscribe
+from refjs.conform.traces.trace import MARK, REST, Ack, Confirm, Request, Restart, Step, Subscribe, Trace, Unsubscribe, setups_of
 from refjs.types.profile import DEFAULT, Profile
 from refjs.types.units import MILLISECOND
 
@@ -89,6 +89,8 @@ def as_vector(described: Trace | Case, profile: Profile = DEFAULT, *, checked: C
         raise NoVectorError("A stream in this trace would capture the messages of other vectors.")
     if any(isinstance(step, Confirm) for step in trace.steps):
         raise NoVectorError("Flow control depends on the speed of the client and the server.")
+    if setups_of(trace):
+        raise NoVectorError("The trace configures the server.")
     recording = record_here(trace, PREFIX, profile)
     if recording.errors:
         raise NoVectorError(f"The server sends an error that closes the connection: {recording.errors[0]}.")

@@ -57,6 +57,7 @@ def _of_step(step: Step) -> Iterator[Setting]:
             yield Setting("restart")
             if step.kill:
                 yield Setting("kill")
+            yield from map(Setting, step.setup.kinds() if step.setup else ())
         case Subscribe() if step.queue:
             yield Setting("queue group")
         case _:

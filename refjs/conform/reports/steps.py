@@ -132,7 +132,7 @@ def _of_trace(trace: Trace) -> Iterator[str]:
         if last and step.at - last >= _PAUSE:
             yield f"wait {step.at - last} ms"
         last = step.at + (step.takes if isinstance(step, Restart) else 0) or 1
-        yield _of_step(step)
+        yield f"in account {step.account}, {_of_step(step)}" if step.account else _of_step(step)
 
 
 def _of_step(step: Step) -> str:
@@ -149,7 +149,8 @@ def _of_step(step: Step) -> str:
         case Confirm():
             return "reply to the flow control request"
         case Restart():
-            return "kill the server and start it again" if step.kill else "restart the server"
+            action = "kill the server and start it again" if step.kill else "restart the server"
+            return f"{action} with {', '.join(step.setup.phrases()) or 'its own settings'}" if step.setup else action
         case _:
             assert_never(step)
 

@@ -5,8 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator, Mapping
 from typing import Final, NamedTuple, TypeAlias
 
+from msgspec.structs import replace
+
 from refjs.conform.matching import Json
 from refjs.conform.traces.compare import UNORDERED
+from refjs.conform.traces.setup import Setup
 from refjs.conform.traces.trace import REST, Ack, Confirm, Request, Restart, Step, Subscribe, Trace, Unsubscribe
 
 Object: TypeAlias = dict[str, Json]
@@ -51,11 +54,13 @@ class TraceBuilder:
         self.now = 0
         """The time of the next step, in ms."""
         self.settle = settle
+        self.account = ""
+        """The account that performs the next steps, or an empty string for the first or only account."""
         self._pace = pace
 
     def add(self, step: Step) -> None:
         """Append ``step`` and advance the time."""
-        self.steps.append(step)
+        self.steps.append(replace(step, account=self.account) if self.account else step)
         self.now += self._pace
 
     def lane(self, kind: str) -> str:
@@ -147,9 +152,10 @@ class TraceBuilder:
         """Cancel the subscription named ``lane``."""
         self.add(Unsubscribe(at=self.now, lane=lane))
 
-    def restart(self, *, kill: bool = False) -> None:
+    def restart(self, *, kill: bool = False, setup: Setup | None = None) -> None:
         """Stop or kill the server and start it again. Streams with memory storage are empty after the restart."""
-        self.add(Restart(at=self.now, kill=kill))
+        self.account = ""
+        self.add(Restart(at=self.now, kill=kill, setup=setup))
 
     def wait(self, ms: int) -> None:
         """Insert a pause of ``ms`` milliseconds before the next step or the end of the trace."""

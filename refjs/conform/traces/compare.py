@@ -172,6 +172,7 @@ def _payload(message: MsgReceived, recording: Recording) -> dict[str, Json]:
         return {"text": text}
     for noise in NOISE:
         noise(value)
+    _account_usage(value, is_shared=not recording.has_accounts)
     _read_message(value, recording)
     return {"json": value}
 
@@ -219,11 +220,12 @@ def _moment(time: Nanos | None, began: Nanos, text: str) -> str:
     return text if time is None else f"@{(time - began) // MILLISECOND}"
 
 
-def _account_usage(value: dict[str, Json]) -> None:
-    """Remove the account's usage figures, which depend on the other traces that share the account."""
+def _account_usage(value: dict[str, Json], *, is_shared: bool) -> None:
+    """Remove the account's API counters, and also its usage figures if other traces share the account."""
     if value.get("type") == "io.nats.jetstream.api.v1.account_info_response":
-        for key in ("memory", "storage", "reserved_memory", "reserved_storage", "streams", "consumers", "api"):
+        for key in ("memory", "storage", "reserved_memory", "reserved_storage", "streams", "consumers") * is_shared:
             value.pop(key, None)
+        value.pop("api", None)
 
 
 def _advisory_id(value: dict[str, Json]) -> None:
@@ -285,7 +287,7 @@ def _ack_time(value: dict[str, Json]) -> None:
         value["ack_time"] = f"@{int(str(value['ack_time'])) // MILLISECOND}"
 
 
-NOISE: Final = (_account_usage, _advisory_id, _phantom, _sources, _pause_remaining, _decoder_words, _ack_time)
+NOISE: Final = (_advisory_id, _phantom, _sources, _pause_remaining, _decoder_words, _ack_time)
 """The functions that normalise JSON responses before comparison. docs/divergences.md explains why each normalisation is
 needed.
 """

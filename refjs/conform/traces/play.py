@@ -16,6 +16,7 @@ from refjs.conform.frames import bytes_of, header_block_of, text_of
 from refjs.conform.link import Link, TargetError
 from refjs.conform.matching import Json
 from refjs.conform.traces.moments import MOMENT, after
+from refjs.conform.traces.setup import Setup, merged, password_login
 from refjs.conform.traces.trace import MARK, Ack, Confirm, Request, Restart, Step, Subscribe, Trace, Unsubscribe
 from refjs.lazy_dataclass import dataclass
 from refjs.types.time_text import format_time
@@ -100,6 +101,14 @@ class Recording:
     """
     delays: list[tuple[int, int]] = field(default_factory=list)
     """For each server restart, its scheduled time and the number of ms by which it delayed all later steps."""
+    has_accounts: bool = False
+    """Whether the trace has accounts of its own, so that their usage does not depend on other traces."""
+    needs_login: bool = False
+    """Whether the server's latest INFO asked for a login."""
+
+
+Login: TypeAlias = Callable[[Setup, str], Mapping[str, str]]
+"""A function that returns the CONNECT fields for an account of a set-up."""
 
 
 Restarter: TypeAlias = Callable[[Restart], None]
@@ -116,7 +125,7 @@ def is_prompt(subject: str) -> bool:
 
 @final
 class Player:
-    """Sends the steps of one trace on one connection and records the replies."""
+    """Sends the steps of one trace and records the replies. The trace has one connection for each account."""
 
     def __init__(self, trace: Trace, prefix: str, *, checks: bool = False) -> None:
         self.recording = Recording(prefix=prefix)
@@ -131,11 +140,15 @@ class Player:
         self._delay: Nanos = 0
         self._next = 0
         self._awaited = ""
-        self._parser = ClientParser()
+        self.setup = Setup()
+        """The trace's current set-up, with its prefix filled in."""
+        self.account = ""
+        """The account of the latest step."""
+        self._parsers: dict[str, ClientParser] = {}
         self._lanes: dict[bytes, str] = {}
         self._sids: dict[str, bytes] = {}
-        self._open_lanes: dict[str, bytes] = {}
-        self._deliveries: dict[str, dict[bytes, None]] = {}
+        self._open_lanes: dict[str, tuple[str, bytes]] = {}
+        self._deliveries: dict[tuple[str, str], dict[bytes, None]] = {}
         self._flows: dict[str, bytes] = {}
         self._last: dict[str, tuple[str, str]] = {}
         """The consumer sequence and the stream sequence of the last message that each subscription received."""
@@ -185,6 +198,7 @@ class Player:
         self._acted = now
         step = self._trace.steps[self._next]
         self._next += 1
+        self.account = step.account
         data = self._send(step)
         if data and self._checks:
             self.pending_answers += 1
@@ -225,7 +239,7 @@ class Player:
         return self._publish(subject, step.lane, block, self._fill(_body_of(step)))
 
     def _ack(self, step: Ack) -> bytes:
-        delivered = sorted(self._deliveries.get(self._fill_text(step.consumer), {}), key=_consumer_seq)
+        delivered = sorted(self._deliveries.get((step.account, self._fill_text(step.consumer)), {}), key=_consumer_seq)
         if not delivered:
             return b""
         return self._publish(delivered[step.nth % len(delivered)], step.lane, b"", self._fill(step.text))
@@ -258,8 +272,9 @@ class Player:
         self._lanes[sid] = lane
         self._sids[lane] = sid
         self.recording.lanes.setdefault(lane, [])
-        self._open_lanes[lane] = client.sub(subject, sid, queue)
-        return self._open_lanes[lane]
+        data = client.sub(subject, sid, queue)
+        self._open_lanes[lane] = self.account, data
+        return data
 
     def _fill(self, text: str) -> bytes:
         return bytes_of(self._fill_text(text))
@@ -285,12 +300,14 @@ class Player:
         assert isinstance(step, Restart)
         return step
 
-    def reconnect(self, left: Nanos, now: Nanos, login: Mapping[str, str]) -> bytes:
-        """Record the server's downtime, and return the bytes that reconnect and resubscribe.
+    def accounts(self) -> Mapping[str, str]:
+        """Return the server's name for each account, keyed by the name that steps use. Without accounts, it is empty."""
+        names = [account.name for account in self.setup.accounts] or [""]
+        return {"": names[0], **{name.removeprefix(self.recording.prefix): name for name in names[1:]}}
 
-        ``left`` is the time at which the server went down.
-        """
-        self._parser = ClientParser()
+    def note_restart(self, left: Nanos, now: Nanos) -> None:
+        """Record the server's downtime and its new set-up. ``left`` is the time at which the server went down."""
+        self.pending_answers = 0
         if not self.finished:
             self.recording.times.append((left - self._start) // MILLISECOND)
             self.recording.absences.append((now - left) // MILLISECOND)
@@ -300,12 +317,16 @@ class Player:
             self._awaited = ""
             self._acted = now
             self._next += 1
-        return self.greeting(login) + b"".join(self._open_lanes.values())
+            if step.setup is not None:
+                self.setup = step.setup.filled(self.recording.prefix)
+                self.recording.has_accounts = bool(step.setup.accounts)
 
-    def greeting(self, login: Mapping[str, str]) -> bytes:
-        """Return the CONNECT and PING that start a connection. ``login`` holds the credentials."""
-        self.pending_answers, self._lost = 1, False
-        return client.connect(json.dumps({**_OPTIONS, **login}, separators=(",", ":")).encode()) + client.PING
+    def greeting(self, login: Mapping[str, str], account: str = "") -> bytes:
+        """Return the bytes that start an account's connection and restore its subscriptions."""
+        self._parsers[account], self._lost = ClientParser(), False
+        self.pending_answers += 1
+        connect = client.connect(json.dumps({**_OPTIONS, **login}, separators=(",", ":")).encode())
+        return connect + b"".join(data for owner, data in self._open_lanes.values() if owner == account) + client.PING
 
     def cleanup(self) -> bytes:
         """Return the bytes that delete the trace's streams."""
@@ -317,18 +338,18 @@ class Player:
 
     # -- receiving ------------------------------------------------------------------------------------------------
 
-    def take(self, data: bytes, now: Nanos) -> bytes:
+    def take(self, data: bytes, now: Nanos, account: str = "") -> bytes:
         """Record the data received from the server and return the bytes to send in reply."""
         answer = b""
-        for event in self._parser.feed(data):
+        for event in self._parsers[account].feed(data):
             match event:
                 case MsgReceived():
                     if not self.finished:
-                        self._note(event, now - self._start)
+                        self._note(event, now - self._start, account)
                 case PingReceived():
                     answer += client.PONG
                 case PongReceived():
-                    self.pending_answers -= 1
+                    self.pending_answers = max(self.pending_answers - 1, 0)  # Another connection may be lost.
                     self._note_response(now)
                 case ErrReceived():
                     self.recording.errors.append(event.text)
@@ -336,11 +357,12 @@ class Player:
                     info = json.loads(event.json)
                     self.recording.server_names[str(info.get("server_name"))] = None
                     self.recording.release = str(info.get("version", ""))
+                    self.recording.needs_login = bool(info.get("auth_required"))
                 case _:
                     pass  # Traces ignore +OK.
         return answer
 
-    def _note(self, message: MsgReceived, at: Nanos) -> None:
+    def _note(self, message: MsgReceived, at: Nanos, account: str) -> None:
         lane = self._lanes.get(message.sid)
         if lane is None:
             self.recording.errors.append("a message for no subscription")
@@ -351,7 +373,7 @@ class Player:
         if message.reply.startswith(_ACK):
             location = text_of(message.reply).split(".")
             self._last[lane] = (location[_CONSUMER_SEQ], location[_CONSUMER_SEQ - 1])
-            self._deliveries.setdefault(".".join(location[2:4]), {})[message.reply] = None
+            self._deliveries.setdefault((account, ".".join(location[2:4])), {})[message.reply] = None
         elif message.reply.startswith(_FLOW):
             self._flows[lane] = message.reply
         if lane == self._awaited:
@@ -401,7 +423,7 @@ class Player:
         self.pending_answers = 0
 
 
-def play(
+def play(  # noqa: PLR0913 (independent options)
     link: Link,
     traces: Sequence[Trace],
     prefixes: Sequence[str],
@@ -409,13 +431,14 @@ def play(
     restart: Restarter | None = None,
     *,
     checks: bool = False,
+    login: Login = password_login,
 ) -> list[Recording]:
     """Play ``traces`` concurrently, delete their streams, and return the messages that each trace received.
 
     ``ahead`` is the number of nanoseconds by which the server's clock is ahead of ``link.now()``. Each trace needs a
     different name prefix. The ``restart`` function is required if any trace restarts the server. The server is
     restarted only after all running traces have reached a restart step. With ``checks``, each step is followed by a
-    PING, and the step's recorded time is the time of the server's response.
+    PING, and the step's recorded time is the time of the server's response. ``login`` is for traces with accounts.
     """
     players = {str(index): Player(trace, prefixes[index], checks=checks) for index, trace in enumerate(traces)}
     for name, player in players.items():
@@ -425,24 +448,31 @@ def play(
     start = link.now() + _LEAD
     for index, player in enumerate(players.values()):
         player.begin(start + index * _STAGGER, ahead)
-    _PlayerGroup(link, players, restart).perform()
+    _PlayerGroup(link, players, restart, login).perform()
     for name, player in players.items():
-        link.send(name, player.cleanup())
+        if not player.setup.accounts:  # Nothing can reach the streams of a trace's own accounts again.
+            link.send(name, player.cleanup())
     await_pongs(link, players, _GREETING_TIMEOUT)
-    for name in players:
-        link.close(name)
+    for name, player in players.items():
+        for account in player.accounts():
+            link.close(_connection(name, account))
     return [player.recording for player in players.values()]
 
 
 _TAKEN: Final = -1
 
 
+def _connection(player: str, account: str) -> str:
+    return f"{player} {account}" if account else player
+
+
 @final
 class _PlayerGroup:
     """Plays many traces against one server, and sends each trace's next step when the step is due."""
 
-    def __init__(self, link: Link, players: Mapping[str, Player], restart: Restarter | None) -> None:
+    def __init__(self, link: Link, players: Mapping[str, Player], restart: Restarter | None, login: Login) -> None:
         self._link = link
+        self._login = login
         self._players = players
         self._restart = restart
         self._due = {name: player.due() for name, player in players.items()}
@@ -475,7 +505,7 @@ class _PlayerGroup:
             return
         data = player.act(self._link.now())
         if data:
-            self._link.send(name, data)
+            self._link.send(_connection(name, player.account), data)
         self._note(name)
 
     def _note(self, name: str) -> None:
@@ -493,17 +523,28 @@ class _PlayerGroup:
         left = self._link.now()
         steps = [self._players[name].next_restart() for name in self._held]
         takes, kill = max(step.takes for step in steps), any(step.kill for step in steps)
-        self._restart(Restart(at=0, takes=takes, kill=kill))
+        prefixes = (self._players[name].recording.prefix for name in self._held)
+        setups = [step.setup.filled(prefix) for step, prefix in zip(steps, prefixes, strict=True) if step.setup]
+        self._restart(Restart(at=0, takes=takes, kill=kill, setup=merged(setups) if setups else None))
         now = self._link.now()
         for name, player in self._players.items():
-            player.recording.killed |= kill
-            self._link.close(name)
-            self._link.open(name)
-            self._link.send(name, player.reconnect(left, now, self._link.credentials(name)))
+            player.recording.killed |= kill and not player.finished
+            for account in player.accounts():
+                self._link.close(_connection(name, account))
+            player.note_restart(left, now)
+            if not player.finished or not player.setup.accounts:  # The accounts of a finished trace may be gone.
+                self._reconnect(name, player)
         await_pongs(self._link, self._players, _GREETING_TIMEOUT)
         held, self._held = self._held, {}
         for name in held:
             self._note(name)
+
+    def _reconnect(self, name: str, player: Player) -> None:
+        for account, full_name in player.accounts().items():
+            conn = _connection(name, account)
+            self._link.open(conn)
+            login = self._login(player.setup, full_name) if full_name else self._link.credentials(conn)
+            self._link.send(conn, player.greeting(login, account))
 
 
 def await_pongs(link: Link, players: Mapping[str, Player], timeout: Nanos) -> None:
@@ -518,17 +559,18 @@ def await_pongs(link: Link, players: Mapping[str, Player], timeout: Nanos) -> No
 def hear(link: Link, players: Mapping[str, Player], until: Nanos) -> list[str]:
     """Wait for data from the server, and pass the data to the ``Player`` of each connection.
 
-    The wait ends at the time ``until`` if no data arrives. Returns the names of the connections that received data.
+    The wait ends at the time ``until`` if no data arrives. Returns the names of the players that received data.
     """
     heard: dict[str, None] = {}
     for arrival in link.arrivals(until):
-        heard[arrival.conn] = None
-        player = players[arrival.conn]
+        name, _, account = arrival.conn.partition(" ")
+        heard[name] = None
+        player = players[name]
         if arrival.data is None:
             player.lost()
             continue
         try:
-            answer = player.take(arrival.data, link.now())
+            answer = player.take(arrival.data, link.now(), account)
         except (ProtocolError, ValueError) as error:
             link.close(arrival.conn)
             player.lost(str(error))

@@ -10,6 +10,7 @@ from typing import Final
 
 from refjs.conform.matching import Json
 from refjs.conform.traces.compare import Observations, body_of
+from refjs.conform.traces.trace import Restart, Trace
 
 _CREATED: Final = "io.nats.jetstream.api.v1.consumer_create_response"
 _NEVER: Final = "0001-01-01T00:00:00Z"
@@ -29,6 +30,27 @@ def corrected(ours: Observations, theirs: Observations, tolerance: int, *, kille
         else heard
         for lane, heard in theirs.items()
     }
+
+
+def after_upgrade(trace: Trace, lanes: Observations) -> Observations:
+    """Remove the responses of an earlier program, and the metadata in which a server records its release."""
+    is_earlier = False
+    earlier: set[str] = set()
+    for step in trace.steps:
+        if isinstance(step, Restart):
+            is_earlier = is_earlier if step.setup is None else step.setup.earlier
+        elif is_earlier:
+            earlier.add(step.lane)
+    if not earlier:
+        return lanes
+    return {lane: [_unversioned(each) for each in heard] for lane, heard in lanes.items() if lane not in earlier}
+
+
+def _unversioned(value: Json) -> Json:
+    if not isinstance(value, dict):
+        return value
+    kept = {name: _unversioned(each) for name, each in value.items() if not name.startswith("_nats.")}
+    return {name: each for name, each in kept.items() if name != "metadata" or each}
 
 
 def _corrected(mine: Json, described: Json, tolerance: int, *, killed: bool) -> Json:

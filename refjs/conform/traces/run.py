@@ -12,7 +12,8 @@ from refjs.conform.inprocess import EPOCH, BrokerLink
 from refjs.conform.link import TargetError
 from refjs.conform.traces.compare import Mismatch, Observations, compare, observe
 from refjs.conform.traces.play import Recording, play
-from refjs.conform.traces.trace import Step, Trace, has_restarts
+from refjs.conform.traces.setup import Setup, bounds_of, security_of
+from refjs.conform.traces.trace import Restart, Step, Trace, has_restarts
 from refjs.engine.options import BrokerOptions
 from refjs.storage.memory import MemoryDisk
 from refjs.types.profile import DEFAULT, Profile
@@ -73,14 +74,20 @@ def record_here(trace: Trace, prefix: str, profile: Profile = DEFAULT) -> Record
     """
     disk = MemoryDisk() if has_restarts(trace) else None
     brokers: list[Broker] = []
+    setup = Setup()
 
     def start(now: Nanos) -> Broker:
-        options = BrokerOptions(server_name="refjs", profile=profile)
+        options = BrokerOptions(server_name="refjs", profile=profile, security=security_of(setup), bounds=bounds_of(setup))
         brokers.append(Broker(options, now=now, seed=len(brokers) + 1, disk=disk))
         return brokers[-1]
 
+    def restart(step: Restart) -> None:
+        nonlocal setup
+        setup = step.setup or setup
+        link.restart(start, step.takes * MILLISECOND)
+
     link = BrokerLink(start(EPOCH))
-    (recording,) = play(link, [trace], [prefix], restart=lambda step: link.restart(start, step.takes * MILLISECOND))
+    (recording,) = play(link, [trace], [prefix], restart=restart)
     brokers[-1].check_invariants()
     return recording
 

@@ -23,6 +23,7 @@ from typing import Final, TypeAlias, final
 import msgspec
 
 from refjs.conform.matching import Json
+from refjs.conform.traces.setup import Setup
 from refjs.types.saved_text import as_utf8
 
 MARK: Final = "%"
@@ -42,6 +43,8 @@ class _Step(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     """The base class of all steps. ``at`` is the step's time in ms since the trace began."""
 
     at: int
+    account: str = ""
+    """The account whose connection performs the step, or an empty string for the first or only account."""
 
 
 @final
@@ -108,10 +111,12 @@ class Restart(_Step, frozen=True, kw_only=True, tag="restart"):
 
     ``takes`` is the planned downtime of the server in ms. If the restart takes longer than planned, all later steps are
     delayed by the extra time. With ``kill``, the server is killed and gets no chance to flush its in-memory state.
+    If ``setup`` is None, the server keeps its settings.
     """
 
     takes: int = 0
     kill: bool = False
+    setup: Setup | None = None
 
 
 Step: TypeAlias = Request | Subscribe | Unsubscribe | Ack | Confirm | Restart
@@ -130,6 +135,22 @@ def has_restarts(trace: Trace) -> bool:
     return any(isinstance(step, Restart) for step in trace.steps)
 
 
+def setups_of(trace: Trace) -> list[Setup]:
+    """Return the set-ups that ``trace`` gives the server, in order."""
+    return [step.setup for step in trace.steps if isinstance(step, Restart) and step.setup is not None]
+
+
+def configures(step: Step) -> bool:
+    """Return whether ``step`` changes the server's settings."""
+    return isinstance(step, Restart) and step.setup is not None
+
+
+def restarts_of(trace: Trace) -> tuple[Restart, ...]:
+    """Return the restarts of ``trace``, without the details in which traces that share those restarts may differ."""
+    steps = (step for step in trace.steps if isinstance(step, Restart))
+    return tuple(Restart(at=0, kill=step.kill, setup=step.setup and step.setup.shared()) for step in steps)
+
+
 def encode(trace: Trace) -> str:
     """Encode ``trace`` as JSON with one step per line."""
     lines = ",\n".join(f"  {msgspec.json.encode(step).decode()}" for step in trace.steps)
@@ -145,6 +166,12 @@ def decode(data: bytes | str, name: str = "the trace") -> Trace:
     times = [step.at for step in trace.steps]
     if times != sorted(times):
         raise TraceError(f"{name} is not a valid trace: its steps must be sorted by time.")
+    others: list[str] = []
+    for step in trace.steps:
+        if isinstance(step, Restart) and step.setup is not None:
+            others = [account.name for account in step.setup.accounts[1:]]
+        elif step.account and step.account not in others:
+            raise TraceError(f"{name} is not a valid trace: no set-up has {step.account!r} as a further account.")
     return trace
 
 

@@ -10,15 +10,18 @@ from collections.abc import Iterator
 from typing import Final
 
 from refjs.conform.families.hunted import (
+    accounts,
+    audits,
     filters,
     lifetimes,
     odd_values,
     reserved_headers,
     side_effects,
+    stores,
     traffic,
     volume,
 )
-from refjs.conform.families.needs import needed_level
+from refjs.conform.families.needs import applies_to
 from refjs.conform.traces.builder import Case, Family
 from refjs.types.profile import DEFAULT, Profile
 
@@ -30,9 +33,12 @@ FAMILIES: Final[tuple[Family, ...]] = (
     odd_values.cases,
     volume.cases,
     traffic.cases,
+    accounts.cases,
+    stores.cases,
+    audits.cases,
 )
 
 
 def cases(profile: Profile = DEFAULT) -> Iterator[Case]:
     """Yield every case that applies to the nats-server release of ``profile``."""
-    return (case for family in FAMILIES for case in family() if needed_level(case.trace) <= profile.api_level)
+    return (case for family in FAMILIES for case in family() if applies_to(case.trace, profile))

@@ -12,6 +12,7 @@ from typing import Final, final
 from refjs.conform.families.consumers.requests import FAR, create_consumer
 from refjs.conform.families.hunted.steps import chance, restart, take
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
+from refjs.conform.traces.setup import Setup
 
 _EACH: Final = 40
 _SUBJECTS: Final = ("%.a", "%.b", "%.c", "%.x.a")
@@ -48,31 +49,40 @@ def cases() -> Iterator[Case]:
     """Yield a fixed number of random histories for each kind of change."""
     for theme, (subject, *rules) in _THEMES.items():
         for number in range(_EACH):
-            trace = _Lifetime(theme, number).trace
+            trace = history(theme, str(number), number // len(_ENDS), _ENDS[number % len(_ENDS)])
             yield trace.case(f"lifetimes/{theme}/{number}", f"{subject} survive several restarts and kills.", *rules)
+
+
+def history(
+    theme: str, seed: str, variant: int, kills: Sequence[bool], setups: Sequence[Setup | None] = (None,) * 4
+) -> TraceBuilder:
+    """Return a random history with three restarts. ``setups`` has the set-up of each of the server's four runs."""
+    return _Lifetime(theme, seed, variant, kills, setups).trace
 
 
 @final
 class _Lifetime:
     """Builds one case."""
 
-    def __init__(self, theme: str, number: int) -> None:
+    def __init__(self, theme: str, seed: str, variant: int, kills: Sequence[bool], setups: Sequence[Setup | None]) -> None:
         self.trace = TraceBuilder()
         self._theme = theme
-        self._chance = chance(f"lifetimes {theme}", number)
+        self._chance = chance(f"lifetimes {theme}", seed)
         self._is_large = self._chance.choice((False, True))
         self._config: Object = {"storage": "file", "allow_rollup_hdrs": True, **(_BLOCKS if self._is_large else {})}
         self._published = 0
-        self._limit = _LIMITS[number // len(_ENDS) % len(_LIMITS)]
+        self._limit = _LIMITS[variant % len(_LIMITS)]
         self._lowest = _MOST
         self._consumer: Object = {"ack_wait": FAR}
-        self._kills = _ENDS[number % len(_ENDS)]
+        self._kills = kills
+        if setups[0] is not None:
+            self.trace.restart(setup=setups[0])
         self._create()
-        for kill in self._kills:
+        for kill, setup in zip(kills, setups[1:], strict=True):
             self._publish()
             for _ in range(self._chance.randint(1, 3)):
                 self._change()
-            restart(self.trace, kill=kill)
+            restart(self.trace, kill=kill, setup=setup)
             self._look()
         self.trace.publish("%.a", "last")
         self.trace.wait(100)

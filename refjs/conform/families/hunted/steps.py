@@ -7,15 +7,16 @@ from typing import Final
 
 from refjs.conform.families.consumers.requests import pull
 from refjs.conform.traces.builder import TraceBuilder
+from refjs.conform.traces.setup import Setup
 
 _QUIET: Final = 240
 """The time in milliseconds that a test case waits before and after it restarts the server."""
 
 
-def restart(trace: TraceBuilder, *, kill: bool) -> None:
+def restart(trace: TraceBuilder, *, kill: bool, setup: Setup | None = None) -> None:
     """Let the server write its state, and then restart or kill it."""
     trace.wait(_QUIET)
-    trace.restart(kill=kill)
+    trace.restart(kill=kill, setup=setup)
     trace.wait(_QUIET)
 
 
@@ -28,6 +29,6 @@ def take(trace: TraceBuilder, count: int) -> None:
         pull(trace, no_wait=True)
 
 
-def chance(family: str, number: int) -> Random:
+def chance(family: str, number: int | str) -> Random:
     """Return the random generator of one case, which produces the same choices in every run."""
     return Random(f"{family} {number}")  # noqa: S311 (not a secret)

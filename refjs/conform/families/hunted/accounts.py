@@ -1,0 +1,210 @@
+"""Test cases with several accounts: the same names in two accounts, imports and exports, limits and tiers."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from random import Random
+from typing import Final
+
+from refjs.conform.families.consumers.requests import FAR, create_consumer, info, pull
+from refjs.conform.families.hunted.steps import chance, restart, take
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
+from refjs.conform.traces.setup import Account, Import, Limits, Setup
+
+_EACH: Final = 24
+_SUBJECTS: Final = ("%.a", "%.b", "%.x.a")
+_STREAMS: Final = ("%S", "%T", "%U")
+_LIMITS: Final[Mapping[str, Sequence[int | bool]]] = {
+    "max_memory": (1000, 3000),
+    "max_storage": (1000, 3000),
+    "max_streams": (1, 2),
+    "max_consumers": (1, 2),
+    "max_ack_pending": (1, 5, 2000),
+    "memory_max_stream_bytes": (500, 1000),
+    "storage_max_stream_bytes": (500, 1000),
+    "max_bytes_required": (True,),
+}
+_SIZES: Final = (None, None, 400, 500, 501, 1000, 1001, 2000, 3000)
+"""The values of ``max_bytes``, which lie at and just beyond the limits."""
+
+
+def _change(trace: TraceBuilder, random: Random) -> None:
+    """Add one random operation on the stream and the consumer that both accounts have."""
+    match random.randrange(8):
+        case 0:
+            trace.ask("STREAM.PURGE.%S", {"filter": "%.b"})
+        case 1:
+            trace.update(storage="file", description=trace.lane("update"))
+        case 2 | 3:
+            take(trace, 1)
+            trace.ack("%S.C", random.randrange(4))
+        case _:
+            identity = {"Nats-Msg-Id": str(random.randrange(6))} if random.randrange(2) else {}
+            subject = "%.a" if identity else random.choice(_SUBJECTS)
+            trace.publish(subject, f"from {trace.account or 'A'}", headers=identity)
+
+
+def _same_names(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
+    accounts = Account(name="A"), Account(name="B"), Account(name="C", limits=None)
+    trace.restart(setup=Setup(accounts=accounts))
+    for trace.account in ("", "B", "C"):
+        trace.subscribe("%.x.>")
+        trace.create(storage="file")
+        create_consumer(trace, {"ack_wait": FAR, "filter_subject": "%.a"})
+    for is_last in (False, True):
+        for _ in range(8):
+            trace.account = random.choice(("", "B"))
+            _change(trace, random)
+        if is_last:
+            trace.ask(random.choice(("STREAM.DELETE.%S", "CONSUMER.DELETE.%S.C")))
+        else:
+            restart(trace, kill=kill)
+        for trace.account in ("", "B"):
+            trace.look()
+            info(trace)
+            trace.ask("STREAM.NAMES")
+            trace.ask("INFO")
+
+
+def _imported_api(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
+    imports = (
+        Import(kind="service", account="A", subject="$JS.API.>"),
+        Import(kind="service", account="A", subject="$JS.ACK.>"),
+        Import(kind="service", account="A", subject="%.>"),
+    )
+    trace.restart(setup=Setup(accounts=(Account(name="A"), Account(name="B", limits=None, imports=imports))))
+    trace.account = "B"
+    trace.create(storage="file", allow_direct=True)
+    create_consumer(trace, {"ack_wait": FAR, "filter_subject": "%.a"})
+    for is_last in (False, True):
+        for _ in range(7):
+            trace.account = random.choice(("", "B", "B"))
+            _change(trace, random)
+        if not is_last:
+            restart(trace, kill=kill)
+        trace.account = "B"
+        trace.ask("DIRECT.GET.%S", {"last_by_subj": "%.a"})
+        trace.ask("STREAM.MSG.GET.%S", {"seq": 1})
+        trace.look()
+        info(trace)
+
+
+def _imported_messages(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
+    subject, to = random.choice(
+        (("%.>", ""), ("%.>", "%.in.>"), ("%.a", "%.b"), ("%.*", "%.in.*"), ("%.*.*", "%.$2.$1"))
+    )
+    imports = (Import(kind="stream", account="A", subject=subject, to=to),)
+    trace.restart(setup=Setup(accounts=(Account(name="A"), Account(name="B", imports=imports), Account(name="C"))))
+    for trace.account in ("B", "C"):
+        trace.create(storage="file", max_msgs_per_subject=random.choice((-1, 1)))
+        trace.subscribe("%.>", random.choice(("", "workers")))
+    for is_last in (False, True):
+        trace.account = ""
+        for _ in range(5):
+            trace.publish(random.choice(_SUBJECTS), "x", "", headers=random.choice(({}, {"Note": "x"})))
+        trace.wait(100)
+        if not is_last:
+            restart(trace, kill=kill)
+        for trace.account in ("B", "C"):
+            trace.look()
+            trace.ask("STREAM.MSG.GET.%S", {"seq": 1})
+
+
+def _copied(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
+    imports = (
+        Import(kind="service", account="A", subject="$JS.API.CONSUMER.>", to="other.API.CONSUMER.>"),
+        Import(kind="service", account="A", subject="$JS.FC.>"),
+        Import(kind="stream", account="A", subject="copies.>"),
+    )
+    trace.restart(setup=Setup(accounts=(Account(name="A"), Account(name="B", imports=imports))))
+    trace.create(storage="file")
+    origin: Object = {"name": "%S", "external": {"api": "other.API", "deliver": "copies"}}
+    origin |= random.choice(({}, {"filter_subject": "%.*"}, {"opt_start_seq": 2}))
+    for subject in _SUBJECTS:
+        trace.publish(subject, "early")
+    trace.account, name = "B", random.choice(("%S", "%T"))
+    trace.create(name, subjects=None, storage="file", **random.choice(({"mirror": origin}, {"sources": [origin]})))
+    for is_last in (False, True):
+        trace.wait(300)
+        trace.account = ""
+        for subject in ("%.a", *random.choices(_SUBJECTS, k=2), "%.b"):
+            trace.publish(subject, "late")
+        trace.wait(300)
+        trace.account = "B"
+        trace.look(name)
+        trace.ask(f"STREAM.MSG.GET.{name}", {"last_by_subj": "%.a"})
+        if not is_last:
+            restart(trace, kill=kill)
+
+
+def _limited(tier: str) -> Callable[..., None]:
+    def scene(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
+        limits = {name: random.choice(_LIMITS[name]) for name in random.sample([*_LIMITS], random.randint(1, 3))}
+        limited = Account(name="A", limits=Limits(**limits), tier=tier)  # type: ignore[arg-type]
+        trace.restart(setup=Setup(accounts=(limited,)))
+        storages = {name: "file" if name == "%S" else random.choice(("file", "memory")) for name in _STREAMS}
+        trace.create(storage="file", subjects=["%S"], max_bytes=random.choice((None, 400, 500)))
+        for is_last in (False, True):
+            for _ in range(9):
+                name = random.choice(_STREAMS)
+                _use_quota(trace, random, name, storages[name], may_delete=is_last)
+            if not is_last:
+                restart(trace, kill=kill)
+            trace.ask("INFO")
+
+    return scene
+
+
+def _use_quota(trace: TraceBuilder, random: Random, name: str, storage: str, *, may_delete: bool) -> None:
+    config: Object = {"storage": storage, "subjects": [name], "max_bytes": random.choice(_SIZES)}
+    match random.randrange(9):
+        case 0 | 1:
+            trace.create(name, **config, max_consumers=random.choice((None, None, 1, 3)))
+        case 2:
+            trace.update(name, **config)
+        case 3 | 4:
+            consumer = {"ack_wait": FAR, "max_ack_pending": random.choice((None, None, -1, 1, 6, 2001))}
+            create_consumer(trace, consumer, random.choice("CDE"))
+        case 5 if may_delete and storage == "memory":
+            trace.ask(f"STREAM.DELETE.{name}")
+        case 5:
+            trace.ask(random.choice((f"STREAM.PURGE.{name}", "CONSUMER.DELETE.%S.C")))
+        case _:
+            for _ in range(2):
+                trace.publish(random.choice(("%S", name)), "x" * random.choice((10, 300, 450)))
+
+
+def _server_limits(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
+    account = Account(name="A", limits=Limits(max_ack_pending=random.choice((-1, 3, 10))))
+    trace.restart(setup=Setup(accounts=(account,), max_ack_pending=5, max_request_batch=4))
+    trace.create(storage="file", consumer_limits=random.choice((None, {"max_ack_pending": 2})))
+    for _ in range(6):
+        trace.publish("%.a", "x")
+    for name in "CDC":
+        limits = {field: random.choice((None, None, -1, 2, 4, 5, 6)) for field in ("max_ack_pending", "max_batch")}
+        create_consumer(trace, {"ack_wait": FAR, **limits, "max_batch": random.choice((None, 2, 4, 5))}, name)
+    restart(trace, kill=kill)
+    pull(trace, random.randint(3, 5))
+    info(trace, "C", "D")
+
+
+_SCENES: Final[Mapping[str, tuple[Callable[..., None], int, str, str]]] = {
+    "same names": (_same_names, 1, "Two accounts keep streams and consumers of the same name apart", "PRO-ACC-001"),
+    "imported API": (_imported_api, 1, "An account uses the JetStream API of another account", "PRO-ACC-004"),
+    "imported messages": (_imported_messages, 1, "Only the importing account stores imported messages", "PRO-ACC-002"),
+    "copies": (_copied, 1, "A stream copies a stream of another account", "PRO-ACC-004"),
+    "limits": (_limited(""), 4, "An account stays within its limits, and reports its usage", "STR-ACC-001"),
+    "tiers": (_limited("R1"), 2, "An account stays within the limits of its tier", "STR-API-021"),
+    "other tier": (_limited("R3"), 0, "An account has no tier for streams with one replica", "ERR-10120"),
+    "server limits": (_server_limits, 1, "Consumers stay within the server's limits", "CON-CFG-016"),
+}
+"""The function, the share of the cases, the title and the rule of each kind of case."""
+
+
+def cases() -> Iterator[Case]:
+    """Yield a fixed number of random cases of each kind. Every second case kills the server."""
+    for name, (scene, share, title, rule) in _SCENES.items():
+        for number in range(max(share * _EACH, 2)):
+            trace = TraceBuilder()
+            scene(trace, chance(f"accounts {name}", number), kill=bool(number % 2))
+            yield trace.case(f"accounts/{name}/{number}", f"{title}.", rule)

@@ -1,0 +1,102 @@
+"""Extends a sample of the ordinary test cases with a comparison of all visible state, also after restarts and kills.
+
+An ordinary case checks only the responses that its rule is about, usually with memory storage. Its extension uses file
+storage, and then reads every stream and consumer, publishes again, and reads them once more.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+from zlib import crc32
+
+from msgspec.structs import replace
+
+from refjs.conform import families
+from refjs.conform.endpoint import PUBLISH, endpoint_of
+from refjs.conform.families.hunted.steps import restart
+from refjs.conform.traces.builder import Case, TraceBuilder, needs_time
+from refjs.conform.traces.stream_traces import depends_on_time
+from refjs.conform.traces.trace import Request, Step, has_restarts
+
+_ENDINGS: Final[Mapping[str, tuple[bool, ...]]] = {
+    "state": (),
+    "restart": (False,),
+    "kill": (True,),
+    "restart and kill": (False, True),
+}
+"""Whether each restart is a kill. Of two restarts, the first follows the case's first publishes.
+
+A server then has both an index from a clean shutdown and later changes that the index lacks.
+"""
+_SAMPLE: Final = 12
+"""Each ending extends one case in this many."""
+_STREAM: Final = "$JS.API.STREAM.CREATE."
+_CONSUMER: Final = "$JS.API.CONSUMER.CREATE."
+_MISHANDLED: Final[Mapping[str, Sequence[str]]] = {}
+
+
+def cases() -> Iterator[Case]:
+    """Yield the extension of each sampled case."""
+    endings = list(_ENDINGS.items())
+    for case in families.cases():
+        number = crc32(case.name.encode(errors="replace")) % _SAMPLE
+        if number < len(endings) and _is_suitable(case):
+            yield _extended(case, *endings[number])
+
+
+def _is_suitable(case: Case) -> bool:
+    trace = case.trace
+    return not (has_restarts(trace) or needs_time(trace) or depends_on_time(trace) or case.name.startswith("paging"))
+
+
+def _extended(case: Case, ending: str, kills: Sequence[bool]) -> Case:
+    trace, steps = TraceBuilder(), [_filed(step) for step in case.trace.steps]
+    middle = _after_first_publishes(steps) if len(kills) > 1 else None
+    delay = 0
+    for index, step in enumerate(steps):
+        if index == middle:
+            restart(trace, kill=kills[0])
+            delay = trace.now - step.at
+        trace.now = step.at + delay
+        trace.add(replace(step, at=trace.now))
+    requests = [step for step in steps if isinstance(step, Request)]
+    if kills:
+        restart(trace, kill=kills[-1])
+    _read(trace, requests)
+    for subject in list(dict.fromkeys(step.subject for step in requests if _is_publish(step)))[:2]:
+        trace.publish(subject, "next", "audit")
+    _read(trace, requests)
+    rules = ("STR-SEQ-004", *case.rules) if kills else case.rules
+    title = f"The state survives a {ending} after this case: {case.title}" if kills else case.title
+    return trace.case(f"audits/{ending}/{case.name}", title, *rules)
+
+
+def _filed(step: Step) -> Step:
+    if isinstance(step, Request) and isinstance(step.json, dict) and step.json.get("storage") == "memory":
+        return replace(step, json={**step.json, "storage": "file"})
+    return step
+
+
+def _is_publish(step: Step) -> bool:
+    return isinstance(step, Request) and endpoint_of(step.subject) == PUBLISH and step.subject.startswith("%")
+
+
+def _after_first_publishes(steps: Sequence[Step]) -> int:
+    """Return the index of the first other step after a publish, or the middle of a case that has no such step."""
+    ends = (at for at in range(1, len(steps)) if _is_publish(steps[at - 1]) and not _is_publish(steps[at]))
+    return next(ends, len(steps) // 2)
+
+
+def _read(trace: TraceBuilder, requests: Sequence[Request]) -> None:
+    for stream in _named(requests, _STREAM):
+        trace.look(stream, "audit")
+        trace.ask(f"STREAM.MSG.GET.{stream}", {"seq": 1, "next_by_subj": ">"}, "audit")
+        trace.ask(f"STREAM.MSG.GET.{stream}", {"last_by_subj": "%.a"}, "audit")
+    for consumer in _named(requests, _CONSUMER):
+        if consumer.count(".") == 1:
+            trace.ask(f"CONSUMER.INFO.{consumer}", None, "audit")
+
+
+def _named(requests: Sequence[Request], prefix: str) -> list[str]:
+    return list(dict.fromkeys(step.subject.removeprefix(prefix) for step in requests if step.subject.startswith(prefix)))

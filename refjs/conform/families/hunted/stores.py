@@ -1,0 +1,54 @@
+"""Test cases in which a server opens a store that was written with other settings or by an earlier program."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final
+
+from refjs.conform.families.hunted.lifetimes import history
+from refjs.conform.traces.builder import Case
+from refjs.conform.traces.setup import Account, Setup
+
+_EACH: Final = 8
+"""The number of cases for each theme. The cases take turns at the patterns of clean shutdowns and kills."""
+_THEMES: Final = ("removals", "limits", "consumers", "workqueue")
+_OLD, _NEW = "first-key", "second-key"
+_AES: Final = Setup(key=_OLD, cipher="aes")
+_CHACHA: Final = Setup(key=_OLD, cipher="chacha")
+_ACCOUNT: Final = (Account(name="A"),)
+_CHANGES: Final[Mapping[str, tuple[Sequence[Setup | None], str]]] = {
+    "aes": ((_AES, None, None, None), "A store that is encrypted with AES"),
+    "chacha": ((_CHACHA, None, None, None), "A store that is encrypted with ChaCha20"),
+    "first key": ((Setup(), _CHACHA, None, None), "A store that is encrypted after its first run"),
+    "cipher": ((_CHACHA, _AES, None, _CHACHA), "A store whose cipher changes"),
+    "rotation": (
+        (_AES, Setup(key=_NEW, prev_key=_OLD, cipher="aes"), Setup(key=_NEW, cipher="aes"), None),
+        "A store whose key is rotated",
+    ),
+    "rotation and cipher": (
+        (
+            Setup(accounts=_ACCOUNT, key=_OLD, cipher="chacha"),
+            Setup(accounts=_ACCOUNT, key=_NEW, prev_key=_OLD, cipher="aes"),
+            None,
+            Setup(accounts=_ACCOUNT, key=_NEW, cipher="aes"),
+        ),
+        "An account's store whose key and cipher change",
+    ),
+    "upgrade": ((Setup(earlier=True), Setup(), None, None), "A store of an earlier program"),
+    "encrypted upgrade": (
+        (Setup(earlier=True, key=_OLD, cipher="aes"), _AES, None, None),
+        "An encrypted store of an earlier program",
+    ),
+}
+"""The set-up of each of a server's four runs, and the subject of the title. None keeps the previous set-up."""
+_KILLS: Final = ((False, False, False), (False, True, True))
+
+
+def cases() -> Iterator[Case]:
+    """Yield random histories of streams and consumers for each change of the settings."""
+    for name, (setups, subject) in _CHANGES.items():
+        rule = "CFG-JS-005" if any(setup and setup.key for setup in setups) else "STR-SEQ-004"
+        for theme in _THEMES:
+            for number in range(_EACH):
+                trace = history(theme, f"{name} {number}", number // 2, _KILLS[number % 2], setups)
+                yield trace.case(f"stores/{name}/{theme}/{number}", f"{subject} keeps its streams and consumers.", rule)

@@ -1,0 +1,152 @@
+"""Converts the set-up of a trace to nats-server's settings and logins, and restarts an ``OwnedServer`` with them."""
+
+from __future__ import annotations
+
+import json
+from base64 import b32encode, urlsafe_b64encode
+from collections.abc import Mapping
+from functools import lru_cache
+from hashlib import sha256
+from typing import TYPE_CHECKING, Final
+
+import msgspec
+
+from refjs.account.claims.nkey import Role, encode_public
+from refjs.conform.link import SocketLink, TargetError
+from refjs.conform.matching import Json
+from refjs.conform.owned.configuration import UnsupportedError
+from refjs.conform.owned.server import OwnedServer
+from refjs.conform.traces.play import play
+from refjs.conform.traces.setup import PASSWORD, Account, Limits, Setup, password_login
+from refjs.conform.traces.trace import Restart, Trace
+
+if TYPE_CHECKING:
+    from nacl.signing import SigningKey
+
+_CONFIG_NAMES: Final = {"max_storage": "max_store", "storage_max_stream_bytes": "disk_max_stream_bytes"}
+_CLAIM_NAMES: Final = {
+    "max_memory": "mem_storage",
+    "max_storage": "disk_storage",
+    "max_streams": "streams",
+    "max_consumers": "consumer",
+    "memory_max_stream_bytes": "mem_max_stream_bytes",
+    "storage_max_stream_bytes": "disk_max_stream_bytes",
+}
+"""The names of the limits in a configuration file and in an account JWT, if they differ from the account info's."""
+_UNLIMITED: Final = {"subs": -1, "data": -1, "payload": -1}
+_OPERATOR: Final = "operator"
+_SYSTEM: Final = "system"
+
+
+def perform(server: OwnedServer, step: Restart) -> None:
+    """Restart ``server`` as a step of a trace says. Raise ``UnsupportedError`` if it cannot have the step's set-up."""
+    setup = step.setup
+    if setup is None:
+        server.restart(kill=step.kill)
+        return
+    settings = settings_of(setup)
+    if settings and not server.configurable:
+        raise UnsupportedError("The start command has no {config}.")
+    if setup.earlier and not server.has_earlier:
+        raise UnsupportedError("The start command has no {earlier:PROGRAM}.")
+    server.stop(kill=step.kill)
+    server.is_earlier = setup.earlier
+    server.start(settings)
+
+
+def obstacle(server: OwnedServer, setup: Setup) -> str:
+    """Try a set-up on an empty store. Return why ``server`` cannot have it, or an empty string if it can."""
+    link = SocketLink(server.target)
+    try:
+        if setup.accounts and link.login:
+            return "The server has its own login."
+        trace = Trace(steps=[Restart(at=0, kill=True, setup=setup)], end=0)
+        (recording,) = play(link, [trace], ["probe"], restart=lambda step: perform(server, step), login=login)
+        if recording.errors:
+            return "The server refused the login of an account."
+        if setup.accounts and not recording.needs_login:
+            return "The server ignores the accounts in its configuration."
+    except TargetError as error:
+        return str(error)
+    finally:
+        link.close_all()
+        server.reset()
+    return ""
+
+
+def settings_of(setup: Setup) -> dict[str, Json]:
+    """Return the settings of a set-up, with nats-server's names."""
+    limits = {"max_ack_pending": setup.max_ack_pending, "max_request_batch": setup.max_request_batch}
+    jetstream = _given({"key": setup.key, "prev_key": setup.prev_key, "cipher": setup.cipher, "limits": _given(limits)})
+    if not setup.has_tiers:
+        accounts = {account.name: _account(setup, account) for account in setup.accounts}
+        return _given({"jetstream": jetstream, "accounts": accounts})
+    accounts = {_public(Role.ACCOUNT, each.name): _account_jwt(each) for each in setup.accounts}
+    system = _public(Role.ACCOUNT, _SYSTEM)
+    return {
+        **_given({"jetstream": jetstream}),
+        "operator": _jwt(Role.OPERATOR, _OPERATOR, {"type": "operator"}),
+        "system_account": system,
+        "resolver": "MEMORY",
+        "resolver_preload": {system: _account_jwt(Account(name=_SYSTEM, limits=None)), **accounts},
+    }
+
+
+def login(setup: Setup, account: str) -> Mapping[str, str]:
+    """Return the CONNECT fields that log in to an account of a started server."""
+    if not setup.has_tiers:
+        return password_login(setup, account)
+    return {"jwt": _jwt(Role.USER, account, {"type": "user", "bearer_token": True, **_UNLIMITED})}
+
+
+def _given(fields: Mapping[str, Json]) -> dict[str, Json]:
+    return {name: value for name, value in fields.items() if value}
+
+
+def _account(setup: Setup, account: Account) -> Json:
+    streams, services = (setup.exports(account.name, kind).items() for kind in ("stream", "service"))
+    exports: list[Json] = [{"stream": subject, "accounts": users} for subject, users in streams]
+    exports += [{"service": subject, "accounts": users, "response_type": "stream"} for subject, users in services]
+    imports = [
+        _given({each.kind: {"account": each.account, "subject": each.subject}, "to": each.to})
+        for each in account.imports
+    ]
+    limits = {_CONFIG_NAMES.get(name, name): value for name, value in msgspec.to_builtins(account.limits or {}).items()}
+    jetstream = account.limits is not None and (limits or "enabled")
+    users = [{"user": account.name, "password": PASSWORD}]
+    return _given({"users": users, "jetstream": jetstream, "exports": exports, "imports": imports})
+
+
+def _account_jwt(account: Account) -> str:
+    limits: dict[str, Json] = {"conn": -1, **_UNLIMITED}
+    if isinstance(account.limits, Limits):
+        claims = {_CLAIM_NAMES.get(name, name): value for name, value in msgspec.structs.asdict(account.limits).items()}
+        limits |= {"tiered_limits": {account.tier: claims}} if account.tier else claims
+    return _jwt(Role.ACCOUNT, account.name, {"type": "account", "limits": limits})
+
+
+def _jwt(role: Role, name: str, claims: Mapping[str, Json]) -> str:
+    """Return a JWT. The account of the same name signs a user's JWT, and the operator signs all others."""
+    issuer = (Role.ACCOUNT, name) if role is Role.USER else (Role.OPERATOR, _OPERATOR)
+    body = {"iat": 1, "iss": _public(*issuer), "name": name, "sub": _public(role, name), "nats": {**claims, "version": 2}}
+    identity = b32encode(sha256(json.dumps(body).encode()).digest()).decode().rstrip("=")
+    parts = ({"typ": "JWT", "alg": "ed25519-nkey"}, {"jti": identity, **body})
+    signed = ".".join(_base64(json.dumps(part).encode()) for part in parts)
+    return f"{signed}.{_base64(_key(*issuer).sign(signed.encode()).signature)}"
+
+
+def _base64(data: bytes) -> str:
+    return urlsafe_b64encode(data).decode().rstrip("=")
+
+
+def _public(role: Role, name: str) -> str:
+    return encode_public(role, bytes(_key(role, name).verify_key))
+
+
+@lru_cache(1024)
+def _key(role: Role, name: str) -> SigningKey:
+    try:
+        from nacl.signing import SigningKey  # noqa: PLC0415 (only operator mode needs this library)
+    except ImportError:
+        raise UnsupportedError("Tiered limits need PyNaCl. Install it with: pip install pynacl") from None
+    return SigningKey(sha256(f"{role} {name}".encode()).digest())
