@@ -82,15 +82,26 @@ class AccountQuota:
 
         The account's limits are checked even if a stream with the requested name already exists.
         """
+        return self.check_capacity(config, streams) or self.check_size(config)
+
+    def check_capacity(self, config: StreamConfig, streams: dict[str, StreamConfig]) -> ApiError | None:
+        """Make those checks of ``check_new`` that precede the validation of the configuration (CFG-JS-003)."""
         if self._tiers and tier_name(config.num_replicas) not in self._tiers:
             return table.NO_LIMITS
         limits = self._limits_of(config.num_replicas)
         if config.name not in streams and NO_LIMIT < limits.max_streams <= len(self._of_tier(config, streams)):
             return table.MAXIMUM_STREAMS_LIMIT
-        return self.check_reserved(config, streams) or self.check_stream(config)
+        refused = self._check_consumers(config)
+        if refused is None and not (limits.max_bytes_required and config.max_bytes <= 0):
+            return self.check_reserved(config, streams)
+        return refused
 
     def check_stream(self, config: StreamConfig) -> ApiError | None:
         """Return an error if a stream configuration violates one of the account's per-stream limits."""
+        return self.check_size(config) or self._check_consumers(config)
+
+    def check_size(self, config: StreamConfig) -> ApiError | None:
+        """Return an error if the account requires ``max_bytes``, or allows only a smaller value."""
         limits = self._limits_of(config.num_replicas)
         in_memory = config.storage is StorageKind.MEMORY
         largest = limits.memory_max_stream_bytes if in_memory else limits.storage_max_stream_bytes
@@ -98,7 +109,10 @@ class AccountQuota:
             return table.STREAM_MAX_BYTES_REQUIRED
         if 0 < largest < config.max_bytes:
             return table.STREAM_MAX_STREAM_BYTES_EXCEEDED
-        if 0 < limits.max_consumers < config.max_consumers:
+        return None
+
+    def _check_consumers(self, config: StreamConfig) -> ApiError | None:
+        if 0 < self._limits_of(config.num_replicas).max_consumers < config.max_consumers:
             return table.MAXIMUM_CONSUMERS_LIMIT
         return None
 

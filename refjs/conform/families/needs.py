@@ -25,6 +25,7 @@ _LEVELS: Final[Mapping[str, int]] = {
     "start_time": 1,
     "pedantic": 1,
     "Nats-TTL": 1,
+    "Nats-Expected-Last-Subject-Sequence-Subject": 1,
     "allow_atomic": 2,
     "allow_msg_counter": 2,
     "allow_msg_schedules": 2,

@@ -14,7 +14,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple, TypeAlias, final
 
-from refjs.conform.hunting.scheduler import FAST, Comparison
+from refjs.conform.hunting.scheduler import FAST, SLOWER, Comparison
 from refjs.conform.hunting.scripts import Need
 from refjs.conform.link import SocketLink, TargetError
 from refjs.conform.owned import OwnedServer, setups
@@ -280,7 +280,9 @@ def _find_timed(target: Target, trace: Trace, speed: int, recording: Recording, 
     """Compare the recording of a slowed-down trace with refjs. The returned finding holds the original trace."""
     factor = target.factors[speed]
     jitter = jitter and speed != FAST
-    finding = find(stretched(trace, factor), recording, factor, target.profile, jitter=jitter, strict=target.strict)
+    # A whole batch waits for a restarting server, so a small delay there is not worth a slow run to confirm it.
+    leeway = max(factor, target.factors[SLOWER]) if recording.absences else factor
+    finding = find(stretched(trace, factor), recording, leeway, target.profile, jitter=jitter, strict=target.strict)
     return finding and finding._replace(trace=trace)
 
 

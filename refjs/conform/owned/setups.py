@@ -77,7 +77,8 @@ def obstacle(server: OwnedServer, setup: Setup) -> str:
 def settings_of(setup: Setup) -> dict[str, Json]:
     """Return the settings of a set-up, with nats-server's names."""
     limits = {"max_ack_pending": setup.max_ack_pending, "max_request_batch": setup.max_request_batch}
-    jetstream = _given({"key": setup.key, "prev_key": setup.prev_key, "cipher": setup.cipher, "limits": _given(limits)})
+    storage = {name: getattr(setup, name) for name in ("key", "prev_key", "cipher", "sync_interval")}
+    jetstream = _given({**storage, "limits": _given(limits)})
     if not setup.has_tiers:
         accounts = {account.name: _account(setup, account) for account in setup.accounts}
         return _given({"jetstream": jetstream, "accounts": accounts})

@@ -10,7 +10,7 @@ from typing import Final
 
 from refjs.conform.matching import Json
 from refjs.conform.traces.compare import Observations, body_of
-from refjs.conform.traces.trace import Restart, Trace
+from refjs.conform.traces.trace import Restart, Trace, setups_of
 
 _CREATED: Final = "io.nats.jetstream.api.v1.consumer_create_response"
 _NEVER: Final = "0001-01-01T00:00:00Z"
@@ -32,8 +32,14 @@ def corrected(ours: Observations, theirs: Observations, tolerance: int, *, kille
     }
 
 
-def after_upgrade(trace: Trace, lanes: Observations) -> Observations:
-    """Remove the responses of an earlier program, and the metadata in which a server records its release."""
+def after_conversion(trace: Trace, lanes: Observations) -> Observations:
+    """Remove the values that cannot be compared if a server opens a store of other settings or another program.
+
+    These values are the responses of the earlier program, the metadata in which a server records its release, and the
+    creation times, which nats-server loses when it re-encrypts a store.
+    """
+    if len({(setup.key, setup.cipher) for setup in setups_of(trace)}) > 1:
+        lanes = {lane: [_without(each, "created") for each in heard] for lane, heard in lanes.items()}
     is_earlier = False
     earlier: set[str] = set()
     for step in trace.steps:
@@ -43,13 +49,13 @@ def after_upgrade(trace: Trace, lanes: Observations) -> Observations:
             earlier.add(step.lane)
     if not earlier:
         return lanes
-    return {lane: [_unversioned(each) for each in heard] for lane, heard in lanes.items() if lane not in earlier}
+    return {lane: [_without(each, "_nats.") for each in heard] for lane, heard in lanes.items() if lane not in earlier}
 
 
-def _unversioned(value: Json) -> Json:
+def _without(value: Json, prefix: str) -> Json:
     if not isinstance(value, dict):
         return value
-    kept = {name: _unversioned(each) for name, each in value.items() if not name.startswith("_nats.")}
+    kept = {name: _without(each, prefix) for name, each in value.items() if not name.startswith(prefix)}
     return {name: each for name, each in kept.items() if name != "metadata" or each}
 
 

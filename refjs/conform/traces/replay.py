@@ -16,7 +16,7 @@ from refjs.conform.traces.compare import Mismatch, Observations, compare_as, obs
 from refjs.conform.traces.moments import after, moved
 from refjs.conform.traces.normalize import said
 from refjs.conform.traces.play import Recording
-from refjs.conform.traces.recovery import after_upgrade, corrected
+from refjs.conform.traces.recovery import after_conversion, corrected
 from refjs.conform.traces.run import TOLERANCE, Finding, shifted, try_here
 from refjs.conform.traces.trace import Restart, Step, Trace
 from refjs.types.profile import DEFAULT, Profile
@@ -40,10 +40,10 @@ def find(
     """
     played = at_times(trace, recording)
     restarts, tolerance = bool(recording.absences), factor * TOLERANCE
-    theirs = after_upgrade(trace, said(observe(recording), restarts=restarts))
+    theirs = after_conversion(trace, said(observe(recording), restarts=restarts))
 
     def differs(played: Trace) -> tuple[Observations, Mismatch | None]:
-        ours = after_upgrade(trace, said(try_here(played, profile), restarts=restarts))
+        ours = after_conversion(trace, said(try_here(played, profile), restarts=restarts))
         known = corrected(ours, theirs, tolerance, killed=recording.killed) if restarts else theirs
         return ours, compare_as(profile, ours, known, tolerance, strict=strict)
 

@@ -68,6 +68,8 @@ class Setup(_Record, frozen=True, kw_only=True):
     cipher: str = ""
     max_ack_pending: int = 0
     max_request_batch: int = 0
+    sync_interval: str = ""
+    """How often the server fsyncs. nats-server also compacts its storage blocks at this interval."""
     earlier: bool = False
     """Whether to run the earlier program that the start command names. Its responses are not compared."""
 
@@ -107,6 +109,7 @@ class Setup(_Record, frozen=True, kw_only=True):
             "tiered limits": self.has_tiers,
             "encryption": self.key,
             "server limits": self.max_ack_pending or self.max_request_batch,
+            "a sync interval": self.sync_interval,
             "a store of an earlier program": self.earlier,
         }
         return [kind for kind, is_used in used.items() if is_used]

@@ -123,6 +123,8 @@ class StreamApi:
         others = self._streams.configs
         config = refused or rules.with_defaults(asked.config, profile, pedantic=asked.pedantic, others=others)
         if isinstance(config, ApiError):
+            if refused is None and self._engine.cluster_view.is_standalone:
+                return self._streams.quota.check_capacity(asked.config, self._streams.expected()) or config
             return config
         return self._streams.quota.check_window(config, asked.config) or self._check_peers(config) or config
 
@@ -137,9 +139,9 @@ class StreamApi:
             return config
         if config.name != name:
             return table.STREAM_MISMATCH
-        if name not in self._streams.assignments:
-            return table.STREAM_NOT_FOUND
         quota = self._streams.quota
+        if name not in self._streams.assignments:
+            return quota.check_size(config) or table.STREAM_NOT_FOUND
         refused = quota.check_window(config, asked.config) or quota.check_stream(config)
         if refused is not None:
             return refused

@@ -12,6 +12,7 @@ from typing import Final
 from refjs.conform.families.hunted import (
     accounts,
     audits,
+    deadlines,
     filters,
     lifetimes,
     odd_values,
@@ -33,6 +34,7 @@ FAMILIES: Final[tuple[Family, ...]] = (
     odd_values.cases,
     volume.cases,
     traffic.cases,
+    deadlines.cases,
     accounts.cases,
     stores.cases,
     audits.cases,

@@ -124,17 +124,18 @@ def _copied(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
         trace.publish(subject, "early")
     trace.account, name = "B", random.choice(("%S", "%T"))
     trace.create(name, subjects=None, storage="file", **random.choice(({"mirror": origin}, {"sources": [origin]})))
-    for is_last in (False, True):
-        trace.wait(300)
-        trace.account = ""
-        for subject in ("%.a", *random.choices(_SUBJECTS, k=2), "%.b"):
-            trace.publish(subject, "late")
-        trace.wait(300)
-        trace.account = "B"
-        trace.look(name)
-        trace.ask(f"STREAM.MSG.GET.{name}", {"last_by_subj": "%.a"})
-        if not is_last:
-            restart(trace, kill=kill)
+    trace.wait(600)
+    trace.account = ""
+    for subject in ("%.a", *random.choices(_SUBJECTS, k=2), "%.b"):
+        trace.publish(subject, "late")
+    trace.wait(300)
+    trace.account = "B"
+    trace.look(name)
+    # Copying may resume many seconds after a restart, if the server starts the importing account first.
+    restart(trace, kill=kill)
+    trace.account = "B"
+    for subject in _SUBJECTS:
+        trace.ask(f"STREAM.MSG.GET.{name}", {"last_by_subj": subject})
 
 
 def _limited(tier: str) -> Callable[..., None]:
@@ -143,11 +144,12 @@ def _limited(tier: str) -> Callable[..., None]:
         limited = Account(name="A", limits=Limits(**limits), tier=tier)  # type: ignore[arg-type]
         trace.restart(setup=Setup(accounts=(limited,)))
         storages = {name: "file" if name == "%S" else random.choice(("file", "memory")) for name in _STREAMS}
-        trace.create(storage="file", subjects=["%S"], max_bytes=random.choice((None, 400, 500)))
+        trace.create(storage="file", subjects=["%S"], max_bytes=random.choice((None, 400, 500)), discard="new" if kill else "old")
         for is_last in (False, True):
             for _ in range(9):
                 name = random.choice(_STREAMS)
-                _use_quota(trace, random, name, storages[name], may_delete=is_last)
+                # After a kill, nats-server restores messages that max_bytes had removed (docs/divergences.md).
+                _use_quota(trace, random, name, storages[name], may_delete=is_last, may_evict=not kill)
             if not is_last:
                 restart(trace, kill=kill)
             trace.ask("INFO")
@@ -155,12 +157,13 @@ def _limited(tier: str) -> Callable[..., None]:
     return scene
 
 
-def _use_quota(trace: TraceBuilder, random: Random, name: str, storage: str, *, may_delete: bool) -> None:
+def _use_quota(trace: TraceBuilder, random: Random, name: str, storage: str, *, may_delete: bool, may_evict: bool) -> None:
     config: Object = {"storage": storage, "subjects": [name], "max_bytes": random.choice(_SIZES)}
+    config["discard"] = "old" if may_evict else "new"
     match random.randrange(9):
         case 0 | 1:
             trace.create(name, **config, max_consumers=random.choice((None, None, 1, 3)))
-        case 2:
+        case 2 if may_evict or may_delete:
             trace.update(name, **config)
         case 3 | 4:
             consumer = {"ack_wait": FAR, "max_ack_pending": random.choice((None, None, -1, 1, 6, 2001))}
@@ -181,8 +184,8 @@ def _server_limits(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
     for _ in range(6):
         trace.publish("%.a", "x")
     for name in "CDC":
-        limits = {field: random.choice((None, None, -1, 2, 4, 5, 6)) for field in ("max_ack_pending", "max_batch")}
-        create_consumer(trace, {"ack_wait": FAR, **limits, "max_batch": random.choice((None, 2, 4, 5))}, name)
+        pending, batch = random.choice((None, None, -1, 2, 4, 5, 6)), random.choice((None, 2, 4, 5))
+        create_consumer(trace, {"ack_wait": FAR, "max_ack_pending": pending, "max_batch": batch}, name)
     restart(trace, kill=kill)
     pull(trace, random.randint(3, 5))
     info(trace, "C", "D")

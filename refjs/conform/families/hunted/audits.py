@@ -15,9 +15,10 @@ from msgspec.structs import replace
 from refjs.conform import families
 from refjs.conform.endpoint import PUBLISH, endpoint_of
 from refjs.conform.families.hunted.steps import restart
+from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, TraceBuilder, needs_time
 from refjs.conform.traces.stream_traces import depends_on_time
-from refjs.conform.traces.trace import Request, Step, has_restarts
+from refjs.conform.traces.trace import Request, Step, Trace, has_restarts
 
 _ENDINGS: Final[Mapping[str, tuple[bool, ...]]] = {
     "state": (),
@@ -29,11 +30,18 @@ _ENDINGS: Final[Mapping[str, tuple[bool, ...]]] = {
 
 A server then has both an index from a clean shutdown and later changes that the index lacks.
 """
-_SAMPLE: Final = 12
+_SAMPLE: Final = 14
 """Each ending extends one case in this many."""
 _STREAM: Final = "$JS.API.STREAM.CREATE."
+_CONFIGURES: Final = (_STREAM, "$JS.API.STREAM.UPDATE.")
 _CONSUMER: Final = "$JS.API.CONSUMER.CREATE."
-_MISHANDLED: Final[Mapping[str, Sequence[str]]] = {}
+_PAUSE: Final = 12
+"""The extra time in ms between two steps of a case with restarts, whose steps do not wait for a consumer to react."""
+_UNSUITABLE: Final = ("paging/", "copies/", "consumers/copies/")
+"""Paging can crash old releases, and a copy needs an unpredictable time to catch up."""
+_RACING: Final = ("consumers/pulls/", "consumers/waiting/")
+"""The cases whose pull requests wait, which a restart ends."""
+_LIMITS: Final = frozenset({"max_msgs", "max_msgs_per_subject", "max_bytes"})
 
 
 def cases() -> Iterator[Case]:
@@ -41,13 +49,34 @@ def cases() -> Iterator[Case]:
     endings = list(_ENDINGS.items())
     for case in families.cases():
         number = crc32(case.name.encode(errors="replace")) % _SAMPLE
-        if number < len(endings) and _is_suitable(case):
+        if number < len(endings) and _is_suitable(case, endings[number][1]):
             yield _extended(case, *endings[number])
 
 
-def _is_suitable(case: Case) -> bool:
+def _is_suitable(case: Case, kills: Sequence[bool]) -> bool:
     trace = case.trace
-    return not (has_restarts(trace) or needs_time(trace) or depends_on_time(trace) or case.name.startswith("paging"))
+    if has_restarts(trace) or needs_time(trace) or depends_on_time(trace) or case.name.startswith(_UNSUITABLE):
+        return False
+    return not kills or not (case.name.startswith(_RACING) or "{@" in str(trace) or _is_mishandled(trace, kills))
+
+
+def _is_mishandled(trace: Trace, kills: Sequence[bool]) -> bool:
+    """Return whether the restarts would trigger a known bug or difference of nats-server (docs/divergences.md)."""
+    requests = [step for step in trace.steps if isinstance(step, Request)]
+    stream = {name for step in requests if step.subject.startswith(_CONFIGURES) for name in _fields(step.json)}
+    updated = {name for step in requests if step.subject.startswith(_CONFIGURES[1]) for name in _fields(step.json)}
+    headers = {name for step in requests for name in step.headers}
+    return (
+        stream >= {"sealed", "allow_msg_schedules"}
+        or not stream.isdisjoint({"mirror", "sources"})
+        or (any(kills) and not (stream.isdisjoint({*_LIMITS, "persist_mode"}) and "first_seq" not in updated))
+        or (len(kills) > 1 and not headers.isdisjoint({"Nats-Msg-Id", "Nats-Batch-Id"}))
+        or (len(kills) > 1 and any(step.lane.startswith("fast") for step in requests))
+    )
+
+
+def _fields(body: Json) -> list[str]:
+    return list(body) if isinstance(body, dict) else []
 
 
 def _extended(case: Case, ending: str, kills: Sequence[bool]) -> Case:
@@ -58,6 +87,7 @@ def _extended(case: Case, ending: str, kills: Sequence[bool]) -> Case:
         if index == middle:
             restart(trace, kill=kills[0])
             delay = trace.now - step.at
+        delay += _PAUSE * bool(kills)
         trace.now = step.at + delay
         trace.add(replace(step, at=trace.now))
     requests = [step for step in steps if isinstance(step, Request)]
@@ -66,6 +96,7 @@ def _extended(case: Case, ending: str, kills: Sequence[bool]) -> Case:
     _read(trace, requests)
     for subject in list(dict.fromkeys(step.subject for step in requests if _is_publish(step)))[:2]:
         trace.publish(subject, "next", "audit")
+    trace.wait(3 * _PAUSE * bool(kills))
     _read(trace, requests)
     rules = ("STR-SEQ-004", *case.rules) if kills else case.rules
     title = f"The state survives a {ending} after this case: {case.title}" if kills else case.title

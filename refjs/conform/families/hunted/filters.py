@@ -64,6 +64,24 @@ def _purge(trace: TraceBuilder, filters: Sequence[str]) -> None:
     info(trace)
 
 
+def _change(trace: TraceBuilder, filters: Sequence[str]) -> None:
+    for subject in filters:
+        create_consumer(trace, {"filter_subject": subject, "ack_wait": FAR})
+        info(trace)
+
+
+def _expect(trace: TraceBuilder, filters: Sequence[str]) -> None:
+    for subject in filters:
+        headers = {"Nats-Expected-Last-Subject-Sequence": "1", "Nats-Expected-Last-Subject-Sequence-Subject": subject}
+        trace.publish("%.other", "x", headers=headers)
+
+
+def _copy(trace: TraceBuilder, filters: Sequence[str]) -> None:
+    transforms = [{"src": subject, "dest": ""} for subject in filters[:2]]
+    trace.create("%T", subjects=None, sources=[{"name": "%S", "subject_transforms": transforms}])
+    trace.rest("%T")
+
+
 _USES: Final[Mapping[str, tuple[Callable[[TraceBuilder, Sequence[str]], None], str, str]]] = {
     "all": (_consume("all"), "Consumers deliver all messages", "CON-CFG-011"),
     "last": (_consume("last"), "Consumers start at the last message", "CON-POS-002"),
@@ -71,6 +89,9 @@ _USES: Final[Mapping[str, tuple[Callable[[TraceBuilder, Sequence[str]], None], s
     "workqueue": (_work, "A work queue accepts only consumers that do not overlap", "STR-RET-002"),
     "read": (_read, "Messages are counted and read", "STR-MGET-005"),
     "multi_last": (_read_last, "Direct gets return batches", "STR-DIR-010"),
+    "update": (_change, "An update of a consumer's filter counts the pending messages again", "CON-CFG-035"),
+    "expect": (_expect, "A publish expects the last sequence of other subjects", "STR-EXP-004"),
+    "source": (_copy, "A source copies messages", "STR-SRC-001"),
     "purge": (_purge, "Messages are purged", "STR-PRG-007"),
 }
 

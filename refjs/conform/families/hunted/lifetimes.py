@@ -35,6 +35,7 @@ _HARMLESS_UPDATES: Final[Sequence[Object]] = (
 _LIMITS: Final = (("max_msgs", (2, 5, 9)), ("max_msgs_per_subject", (1, 2, 3)))
 _THEMES: Final = {
     "removals": ("Deletes and purges", "STR-SEQ-004", "STR-MDEL-006", "STR-PRG-003"),
+    "thinning": ("Deletes of most messages", "STR-MDEL-006", "STR-SEQ-004"),
     "limits": ("Lowered limits", "STR-SEQ-004", "STR-UPD-007"),
     "consumers": ("Consumer updates and acks", "CON-POS-012", "STR-SEQ-004"),
     "workqueue": ("Acks in a work queue", "STR-RET-001", "CON-POS-012"),
@@ -68,7 +69,7 @@ class _Lifetime:
         self.trace = TraceBuilder()
         self._theme = theme
         self._chance = chance(f"lifetimes {theme}", seed)
-        self._is_large = self._chance.choice((False, True))
+        self._is_large = self._chance.choice((False, True)) or theme == "thinning"
         self._config: Object = {"storage": "file", "allow_rollup_hdrs": True, **(_BLOCKS if self._is_large else {})}
         self._published = 0
         self._limit = _LIMITS[variant % len(_LIMITS)]
@@ -111,6 +112,8 @@ class _Lifetime:
             self._update(self._chance.choice(_HARMLESS_UPDATES))
         elif self._theme == "removals":
             self._remove("%S")
+        elif self._theme == "thinning":
+            self._thin_out()
         elif self._theme == "limits":
             name, values = self._limit
             self._lowest = min(self._lowest, self._chance.choice(values))
@@ -136,6 +139,16 @@ class _Lifetime:
                 self.trace.publish(subject, "rollup", headers={"Nats-Rollup": "sub"})
             case _:
                 self.trace.ask(f"STREAM.PURGE.{stream}", self._chance.choice(purges))
+
+    def _thin_out(self) -> None:
+        """Delete a run of messages, which empties blocks or leaves only the records of earlier deletes in them."""
+        last = self._chance.choice((self._published, self._chance.randint(1, self._published)))
+        seqs = list(range(max(last - self._chance.randint(2, 9), 0) + 1, last + 1))
+        self._chance.shuffle(seqs)
+        for seq in seqs[self._chance.randrange(2) :]:
+            self.trace.ask("STREAM.MSG.DELETE.%S", {"seq": seq, "no_erase": bool(self._chance.randrange(4))})
+        if not self._chance.randrange(3):
+            self._remove("%S")
 
     def _consume(self) -> None:
         if not self._chance.randrange(3):

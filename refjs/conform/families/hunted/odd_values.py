@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from itertools import product
 from typing import Final
 
 from refjs.conform.families.consumers.requests import FAR, create_consumer, info, publish, pull
 from refjs.conform.families.streams.shapes import STORAGES
-from refjs.conform.traces.builder import Case, TraceBuilder
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _TOKENS: Final = {
     "an accent": "caf\u00e9",
@@ -45,6 +45,14 @@ _NUMBERS: Final = (2**31 - 1, 2**31, 2**32, 2**53 + 1)
 """The numbers at which 32-bit integers and floating-point numbers go wrong."""
 _STREAM_NUMBERS: Final = ("max_msgs", "max_msgs_per_subject", "max_consumers", "max_msg_size", "first_seq")
 _CONSUMER_NUMBERS: Final = ("max_deliver", "max_ack_pending", "max_batch", "max_bytes", "opt_start_seq")
+_REQUEST_NUMBERS: Final[Mapping[str, tuple[str, Object, Sequence[str]]]] = {
+    "STREAM.PURGE.%S": ("STR-PRG-001", {"filter": "%.a"}, ("seq", "keep")),
+    "STREAM.MSG.GET.%S": ("STR-MGET-005", {"next_by_subj": "%.*"}, ("seq",)),
+    "STREAM.MSG.DELETE.%S": ("STR-MDEL-004", {}, ("seq",)),
+    "DIRECT.GET.%S": ("STR-DIR-010", {"seq": 1, "batch": 2}, ("seq", "batch", "max_bytes")),
+    "CONSUMER.MSG.NEXT.%S.C": ("CON-PUL-002", {"batch": 2, "expires": FAR}, ("batch", "max_bytes")),
+}
+"""The rule, an ordinary body and the numeric fields of each request."""
 
 
 def _stream_name(trace: TraceBuilder, text: str, storage: str) -> None:
@@ -108,11 +116,30 @@ def _filter(trace: TraceBuilder, text: str, storage: str) -> None:
     create_consumer(trace, {"filter_subject": f"%.{text}"})
 
 
+def _header_name(trace: TraceBuilder, text: str, storage: str) -> None:
+    trace.create(storage=storage, allow_direct=True)
+    for _ in range(2):
+        trace.publish("%.a", "x", headers={text: "1", "Nats-Msg-Id": "id"})
+    trace.ask("DIRECT.GET.%S", {"seq": 1})
+    create_consumer(trace, {"headers_only": True, "ack_wait": FAR})
+    pull(trace)
+
+
+def _delivery(trace: TraceBuilder, text: str, storage: str) -> None:
+    trace.subscribe(f"push%.{text}", text)
+    trace.subscribe(f"copy%.{text}.*")
+    trace.create(storage=storage, republish={"src": "%.*", "dest": f"copy%.{text}.$1"})
+    publish(trace, "a")
+    create_consumer(trace, {"deliver_subject": f"push%.{text}", "deliver_group": text, "ack_wait": FAR})
+
+
 _USES: Final[Mapping[str, tuple[Callable[[TraceBuilder, str, str], None], Mapping[str, str], str]]] = {
     "stream name": (_stream_name, _TOKENS, "STR-CFG-001"),
     "consumer name": (_consumer_name, _TOKENS, "CON-API-004"),
     "subject": (_subject, _TOKENS, "STR-PUB-001"),
     "transformed subject": (_transformed, _TOKENS, "STR-TRF-001"),
+    "header name": (_header_name, _TOKENS, "STR-PUB-001"),
+    "delivery subject": (_delivery, _TOKENS, "CON-DLV-001"),
     "header value": (_header, _TEXTS, "STR-DUP-001"),
     "description": (_description, {**_TEXTS, "a line break": "a\r\nb", "a NUL character": "a\x00b"}, "STR-CRT-002"),
     "filter": (_filter, _TEXTS, "STR-MGET-005"),
@@ -130,6 +157,17 @@ def cases() -> Iterator[Case]:
             yield trace.case(f"odd-values/{place}/{kind}/{storage}", f"A {place} has unusual characters.", rule)
     for field, number in product((*_STREAM_NUMBERS, *_CONSUMER_NUMBERS), _NUMBERS):
         yield _numeric(field, number)
+    for endpoint, (rule, body, fields) in _REQUEST_NUMBERS.items():
+        for field, number, storage in product(fields, (*_NUMBERS, 2**63 - 1), STORAGES):
+            trace = TraceBuilder()
+            trace.create(storage=storage, allow_direct=True)
+            publish(trace, "aba")
+            create_consumer(trace, {"ack_wait": FAR})
+            trace.ask(endpoint, body | {field: number})
+            trace.look()
+            info(trace)
+            name = f"odd-values/{endpoint.partition('.%')[0]}/{field}/{number}/{storage}"
+            yield trace.case(name, f"The request field {field} has a very large value.", rule)
 
 
 def _numeric(field: str, number: int) -> Case:

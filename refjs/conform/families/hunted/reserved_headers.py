@@ -78,8 +78,45 @@ _USES: Final = {
 }
 
 
+_ACTED_ON: Final = {
+    "Nats-Msg-Id": "id",
+    "Nats-Expected-Stream": "%S",
+    "Nats-Expected-Last-Sequence": "1",
+    "Nats-Expected-Last-Subject-Sequence": "1",
+    "Nats-Rollup": "sub",
+    "Nats-TTL": "1h",
+}
+"""Headers that change how a message is stored, with values that a stream accepts for its second message."""
+_LOOKALIKES: Final[Mapping[str, Callable[[str], Mapping[str, str]]]] = {
+    "a longer name": lambda name: {f"{name}-Note": "99"},
+    "a prefixed name": lambda name: {f"X-{name}": "99"},
+    "a name in lower case": lambda name: {name.lower(): "99"},
+    "the name as a value": lambda name: {"Note": f"{name}: 99"},
+}
+
+
+def _lookalike(name: str, kind: str, order: str) -> Case:
+    trace = TraceBuilder()
+    real, other = {name: _ACTED_ON[name]}, _LOOKALIKES[kind](name)
+    headers = {"alone": other, "first": {**other, **real}, "last": {**real, **other}}[order]
+    trace.subscribe("copy%.>")
+    ttl = True if name == "Nats-TTL" else None
+    trace.create(allow_rollup_hdrs=True, allow_msg_ttl=ttl, republish={"src": "%.>", "dest": "copy%.>"})
+    trace.publish("%.a", "x")
+    for _ in range(2):
+        trace.publish("%.a", "y", headers=headers)
+    trace.look()
+    trace.create("%T", subjects=None, allow_rollup_hdrs=True, allow_msg_ttl=ttl, sources=[{"name": "%S"}])
+    trace.rest("%T")
+    trace.ask("STREAM.MSG.GET.%T", {"last_by_subj": "%.a"})
+    title = "A header that only resembles one of the server's headers is stored unchanged and has no effect."
+    return trace.case(f"reserved-headers/{name}/{kind}/{order}", title, "STR-PUB-001")
+
+
 def cases() -> Iterator[Case]:
     """Yield a case for each reserved header and each way in which a server passes on a message."""
+    for name, kind, order in product(_ACTED_ON, _LOOKALIKES, ("alone", "first", "last")):
+        yield _lookalike(name, kind, order)
     for (name, value), (action, (use, rule)) in product(_HEADERS.items(), _USES.items()):
         trace = TraceBuilder()
         use(trace, {name: value})

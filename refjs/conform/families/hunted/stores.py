@@ -11,7 +11,11 @@ from refjs.conform.traces.setup import Account, Setup
 
 _EACH: Final = 8
 """The number of cases for each theme. The cases take turns at the patterns of clean shutdowns and kills."""
-_THEMES: Final = ("removals", "limits", "consumers", "workqueue")
+_THEMES: Final = ("removals", "thinning", "consumers", "workqueue")
+_WITHOUT_CONSUMERS: Final = ("removals", "thinning", "limits")
+"""The themes for a key rotation, in which nats-server loses its consumers (docs/divergences.md)."""
+_COMPACTING: Final = 5
+"""A short sync interval gets this many times as many cases, because only then does nats-server compact blocks."""
 _OLD, _NEW = "first-key", "second-key"
 _AES: Final = Setup(key=_OLD, cipher="aes")
 _CHACHA: Final = Setup(key=_OLD, cipher="chacha")
@@ -34,6 +38,8 @@ _CHANGES: Final[Mapping[str, tuple[Sequence[Setup | None], str]]] = {
         ),
         "An account's store whose key and cipher change",
     ),
+    "compaction": ((Setup(sync_interval="100ms"), None, None, None), "A store that is compacted often"),
+    "always": ((Setup(sync_interval="always"), None, None, None), "A store that is synced after each write"),
     "upgrade": ((Setup(earlier=True), Setup(), None, None), "A store of an earlier program"),
     "encrypted upgrade": (
         (Setup(earlier=True, key=_OLD, cipher="aes"), _AES, None, None),
@@ -48,7 +54,7 @@ def cases() -> Iterator[Case]:
     """Yield random histories of streams and consumers for each change of the settings."""
     for name, (setups, subject) in _CHANGES.items():
         rule = "CFG-JS-005" if any(setup and setup.key for setup in setups) else "STR-SEQ-004"
-        for theme in _THEMES:
-            for number in range(_EACH):
+        for theme in _WITHOUT_CONSUMERS if any(setup and setup.prev_key for setup in setups) else _THEMES:
+            for number in range(_EACH * (_COMPACTING if name == "compaction" else 1)):
                 trace = history(theme, f"{name} {number}", number // 2, _KILLS[number % 2], setups)
                 yield trace.case(f"stores/{name}/{theme}/{number}", f"{subject} keeps its streams and consumers.", rule)

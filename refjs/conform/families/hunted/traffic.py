@@ -21,6 +21,7 @@ _BEATS: Final = 9
 _TRAFFIC: Final[Mapping[str, Callable[[TraceBuilder], object]]] = {
     "publishes": lambda trace: trace.publish("%.b", "x"),
     "publishes with IDs": lambda trace: trace.publish("%.b", "x", headers={"Nats-Msg-Id": trace.lane("id")}),
+    "publishes with TTLs": lambda trace: trace.publish("%.b", "x", headers={"Nats-TTL": "1h"}),
     "refused publishes": lambda trace: trace.publish("%.b", "x", headers={"Nats-Expected-Stream": "OTHER"}),
     "purges of another subject": lambda trace: trace.ask("STREAM.PURGE.%S", {"filter": "%.c"}),
     "new consumers": lambda trace: create_consumer(trace, {"filter_subject": "%.c"}, trace.lane("D")),
@@ -33,6 +34,17 @@ def _max_age(trace: TraceBuilder) -> Iterator[None]:
     yield
     trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
     trace.publish("%.a", "x", headers={"Nats-Expected-Last-Subject-Sequence": "0"})
+
+
+def _ttl(storage: str) -> Callable[[TraceBuilder], Iterator[None]]:
+    def scene(trace: TraceBuilder) -> Iterator[None]:
+        trace.create(storage=storage, allow_msg_ttl=True)
+        trace.publish("%.a", "x", headers={"Nats-TTL": "1s"})
+        yield
+        trace.wait(_TIMER // 2)  # A slower run does not scale a TTL, which must have passed at any speed.
+        trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.a"})
+
+    return scene
 
 
 def _duplicate_window(trace: TraceBuilder) -> Iterator[None]:
@@ -77,6 +89,8 @@ def _inactivity(trace: TraceBuilder) -> Iterator[None]:
 
 _TIMERS: Final[Mapping[str, tuple[Callable[[TraceBuilder], Iterator[None]], str]]] = {
     "A message expires": (_max_age, "STR-LIM-010"),
+    "A message in memory reaches its TTL": (_ttl("memory"), "STR-TTL-001"),
+    "A message in a file reaches its TTL": (_ttl("file"), "STR-TTL-001"),
     "A message ID is forgotten": (_duplicate_window, "STR-DUP-002"),
     "A message is redelivered": (_ack_wait(2), "CON-ACK-010"),
     "A message reaches max_deliver": (_ack_wait(1), "CON-ACK-012"),
