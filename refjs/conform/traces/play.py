@@ -17,7 +17,7 @@ from refjs.conform.link import Link, TargetError
 from refjs.conform.matching import Json
 from refjs.conform.traces.moments import MOMENT, after
 from refjs.conform.traces.setup import Setup, merged, password_login
-from refjs.conform.traces.trace import MARK, Ack, Confirm, Request, Restart, Step, Subscribe, Trace, Unsubscribe
+from refjs.conform.traces.trace import MARK, Ack, Confirm, Request, Restart, Step, Subscribe, Trace, Unsubscribe, has_restarts
 from refjs.lazy_dataclass import dataclass
 from refjs.types.time_text import format_time
 from refjs.types.units import MILLISECOND, SECOND, Nanos
@@ -45,6 +45,13 @@ _UNHURRIED: Final = ("$JS.API.CONSUMER.MSG.NEXT.", "$JS.API.CONSUMER.RESET.", "$
 """The API subjects whose requests may get a delayed response or no response."""
 
 _TIMEOUT: Final = 5 * SECOND
+_PATIENCE: Final = 200 * MILLISECOND
+"""How long a test case with restarts waits for the response to a publish or a pull request, which may get none.
+
+Without the wait, the next step could overtake the request inside a busy server.
+"""
+_PATIENT: Final = ("ask", "audit")
+"""The prefixes of the names that test cases give their requests."""
 _GREETING_TIMEOUT: Final = 60 * SECOND
 """The timeout for connecting and cleaning up, which can be slow with many connections on a busy machine."""
 _DISTANCE: Final = 12 * MILLISECOND
@@ -139,6 +146,8 @@ class Player:
         self._acted: Nanos = 0
         self._delay: Nanos = 0
         self._next = 0
+        self._is_patient = checks and has_restarts(trace)
+        self._timeout = _TIMEOUT
         self._awaited = ""
         self.setup = Setup()
         """The trace's current set-up, with its prefix filled in."""
@@ -163,7 +172,7 @@ class Player:
 
     def due(self) -> Nanos:
         """Return when the next step is due, which is later than scheduled if a response is still outstanding."""
-        timeout = _TIMEOUT if self._awaited or self.pending_answers else self._distance()
+        timeout = _TIMEOUT if self.pending_answers else self._timeout if self._awaited else self._distance()
         return max(self._scheduled(), self._acted + timeout)
 
     def _scheduled(self) -> Nanos:
@@ -235,7 +244,9 @@ class Player:
         subject = self._fill(step.subject)
         block = _block_of({name: self._fill_text(value) for name, value in step.headers.items()})
         if step.lane and is_prompt(step.subject):
-            self._awaited = step.lane
+            self._awaited, self._timeout = step.lane, _TIMEOUT
+        elif self._is_patient and step.lane.startswith(_PATIENT):
+            self._awaited, self._timeout = step.lane, _PATIENCE
         return self._publish(subject, step.lane, block, self._fill(_body_of(step)))
 
     def _ack(self, step: Ack) -> bytes:

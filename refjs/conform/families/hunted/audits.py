@@ -37,8 +37,15 @@ _CONFIGURES: Final = (_STREAM, "$JS.API.STREAM.UPDATE.")
 _CONSUMER: Final = "$JS.API.CONSUMER.CREATE."
 _PAUSE: Final = 12
 """The extra time in ms between two steps of a case with restarts, whose steps do not wait for a consumer to react."""
-_UNSUITABLE: Final = ("paging/", "copies/", "consumers/copies/")
-"""Paging can crash old releases, and a copy needs an unpredictable time to catch up."""
+_UNSUITABLE: Final = ("paging/", "copies/", "consumers/copies/", "consumers/config/filter_subject")
+"""Paging can crash old releases, and a copy needs an unpredictable time to catch up.
+
+nats-server does not count new messages after an update removes a consumer's filter (docs/divergences.md).
+"""
+_OVERLAPPING: Final = '["%.x.*","%.*.a"]'
+"""nats-server counts a new message twice if it matches both of these filters (docs/divergences.md)."""
+_NOT_RECOVERED: Final = ("{@", "-NAK", "backoff", "last_per_subject", "CONSUMER.RESET", "pinned_client", "opt_start_seq")
+"""Times and consumer features that nats-server does not fully restore at a restart (docs/divergences.md)."""
 _RACING: Final = ("consumers/pulls/", "consumers/waiting/")
 """The cases whose pull requests wait, which a restart ends."""
 _LIMITS: Final = frozenset({"max_msgs", "max_msgs_per_subject", "max_bytes"})
@@ -57,7 +64,9 @@ def _is_suitable(case: Case, kills: Sequence[bool]) -> bool:
     trace = case.trace
     if has_restarts(trace) or needs_time(trace) or depends_on_time(trace) or case.name.startswith(_UNSUITABLE):
         return False
-    return not kills or not (case.name.startswith(_RACING) or "{@" in str(trace) or _is_mishandled(trace, kills))
+    if _OVERLAPPING in case.name:
+        return False
+    return not kills or not (case.name.startswith(_RACING) or _is_mishandled(trace, kills))
 
 
 def _is_mishandled(trace: Trace, kills: Sequence[bool]) -> bool:
@@ -66,8 +75,12 @@ def _is_mishandled(trace: Trace, kills: Sequence[bool]) -> bool:
     stream = {name for step in requests if step.subject.startswith(_CONFIGURES) for name in _fields(step.json)}
     updated = {name for step in requests if step.subject.startswith(_CONFIGURES[1]) for name in _fields(step.json)}
     headers = {name for step in requests for name in step.headers}
+    consumers = [step.json for step in requests if step.subject.startswith(_CONSUMER) and isinstance(step.json, dict)]
+    text = str(trace)
     return (
-        stream >= {"sealed", "allow_msg_schedules"}
+        any(each in text for each in _NOT_RECOVERED)
+        or any("durable_name" not in _fields(body.get("config")) for body in consumers)
+        or stream >= {"sealed", "allow_msg_schedules"}
         or not stream.isdisjoint({"mirror", "sources"})
         or (any(kills) and not (stream.isdisjoint({*_LIMITS, "persist_mode"}) and "first_seq" not in updated))
         or (len(kills) > 1 and not headers.isdisjoint({"Nats-Msg-Id", "Nats-Batch-Id"}))
@@ -97,6 +110,8 @@ def _extended(case: Case, ending: str, kills: Sequence[bool]) -> Case:
     for subject in list(dict.fromkeys(step.subject for step in requests if _is_publish(step)))[:2]:
         trace.publish(subject, "next", "audit")
     trace.wait(3 * _PAUSE * bool(kills))
+    for consumer in _consumers(requests) if kills else ():
+        trace.ask(f"CONSUMER.MSG.NEXT.{consumer}", {"no_wait": True}, "audit")
     _read(trace, requests)
     rules = ("STR-SEQ-004", *case.rules) if kills else case.rules
     title = f"The state survives a {ending} after this case: {case.title}" if kills else case.title
@@ -124,9 +139,12 @@ def _read(trace: TraceBuilder, requests: Sequence[Request]) -> None:
         trace.look(stream, "audit")
         trace.ask(f"STREAM.MSG.GET.{stream}", {"seq": 1, "next_by_subj": ">"}, "audit")
         trace.ask(f"STREAM.MSG.GET.{stream}", {"last_by_subj": "%.a"}, "audit")
-    for consumer in _named(requests, _CONSUMER):
-        if consumer.count(".") == 1:
-            trace.ask(f"CONSUMER.INFO.{consumer}", None, "audit")
+    for consumer in _consumers(requests):
+        trace.ask(f"CONSUMER.INFO.{consumer}", None, "audit")
+
+
+def _consumers(requests: Sequence[Request]) -> list[str]:
+    return [name for name in _named(requests, _CONSUMER) if name.count(".") == 1]
 
 
 def _named(requests: Sequence[Request], prefix: str) -> list[str]:
