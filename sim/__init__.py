@@ -9,6 +9,7 @@ Every run is checked for violations and can be replayed from its seed.
 - ``histories`` records runs, ``checkers`` verifies the histories, and ``analysis`` derives further data from them.
 - ``scenarios`` defines and runs the tests, ``campaigns`` runs many seeds, and ``shrinking`` minimizes failing plans.
 - ``app`` runs a user's asyncio application in the simulated world.
+- ``real`` plays plans against real server processes.
 - ``exploration`` generates plans and mutates the plans that add coverage.
 - ``pictures`` and ``report`` present a run as diagrams, a timeline or an HTML page.
 - ``mutants`` injects bugs into the core to test that the checkers detect them.
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
     from sim.cluster.profiles import SAFE
     from sim.cluster.raft_group import RaftGroup
     from sim.plans.plan import Plan, load_plan
+    from sim.real.runner import RealRun, run_real
     from sim.scenarios.custom import load_scenario
     from sim.scenarios.registry import SCENARIOS
     from sim.scenarios.scenario import Run, Scenario, draw_plan, generate_plan, run
@@ -58,6 +60,7 @@ else:
             "sim.cluster.raft_group": ("RaftGroup",),
             "sim.plans.plan": ("Plan", "load_plan"),
             "sim.scenarios.custom": ("load_scenario",),
+            "sim.real.runner": ("RealRun", "run_real"),
             "sim.scenarios.registry": ("SCENARIOS",),
             "sim.scenarios.scenario": ("Run", "Scenario", "draw_plan", "generate_plan", "run"),
             "sim.workbench": ("RefusedError", "Workbench", "seconds"),
@@ -73,6 +76,7 @@ __all__ = [
     "JetStreamCluster",
     "Plan",
     "RaftGroup",
+    "RealRun",
     "RefusedError",
     "Release",
     "Run",
@@ -98,6 +102,7 @@ __all__ = [
     "pictures",
     "record",
     "run",
+    "run_real",
     "seconds",
     "timeline",
 ]

@@ -1,35 +1,123 @@
-"""A proxy for cluster routes, which lets a test partition a server without closing any connections."""
+"""A proxy for cluster routes, which partitions servers or delays their traffic without closing any connections."""
 
 from __future__ import annotations
 
-import asyncio
 import re
 import socket
 import threading
-from contextlib import suppress
+from collections import deque
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from functools import partial
-from typing import Final, Self, final
+from typing import Final, Self, TypeAlias, final
 
-_CHUNK: Final = 1 << 16
+from refjs.testing.sockets import LOOPBACK, Connection, Poller
+
+Deliver: TypeAlias = Callable[[], None]
+Carry: TypeAlias = Callable[[Deliver, int], None]
+"""One direction of a connection. It takes a delivery and its size in bytes, and runs the deliveries in order."""
+
 _POLL_SECONDS: Final = 0.01
-_NAME: Final = re.compile(rb'"server_name":"([^"]+)"')
+_NAME: Final = re.compile(rb'"server_name":\s*"([^"]+)"')
+_HANDSHAKE_MAX: Final = 1 << 16
+
+
+@final
+class RouteRelay:
+    """Forwards route connections. ``link`` takes a source and a target server, and returns the way between them.
+
+    The relay reads the server name in the route handshake to find out which server opened a connection.
+    """
+
+    def __init__(self, poller: Poller, link: Callable[[str, str], Carry]) -> None:
+        self.poller = poller
+        self.link = link
+        self.ports: dict[str, int] = {}
+        """The port on which the relay accepts routes for each server."""
+        self.identified = 0
+        """The number of connections so far whose handshake named another server."""
+        self.routes: set[_Route] = set()
+        """The open connections."""
+        self._is_severed = False
+
+    def add(self, server: str, port: int) -> None:
+        """Start forwarding connections to a server's route port."""
+        self.ports[server] = self.poller.listen(partial(self._accept, server, port))
+
+    @contextmanager
+    def severed(self) -> Iterator[None]:
+        """Close all routes, and refuse new ones inside the ``with`` block."""
+        self._is_severed = True
+        while self.routes:
+            self.routes.pop().close()
+        try:
+            yield
+        finally:
+            self._is_severed = False
+
+    def _accept(self, server: str, port: int, accepted: socket.socket) -> None:
+        if self._is_severed:
+            accepted.close()
+        else:
+            self.routes.add(_Route(self, accepted, server, port))
+
+
+@final
+class _Route:
+    """One forwarded connection. Its data is forwarded at once until the handshake has identified the dialer."""
+
+    def __init__(self, relay: RouteRelay, accepted: socket.socket, target: str, port: int) -> None:
+        self._relay = relay
+        self._target = target
+        self._handshake: bytes | None = b""
+        self._forth: Carry = _at_once
+        self._back: Carry = _at_once
+        self._server = Connection(relay.poller, (LOOPBACK, port), self._from_server)
+        self._dialer = Connection(relay.poller, accepted, self._from_dialer)
+
+    def close(self) -> None:
+        """Close both ends."""
+        self._relay.routes.discard(self)
+        self._server.close()
+        self._dialer.close()
+
+    def _from_dialer(self, data: bytes) -> None:
+        if self._handshake is not None:
+            self._identify(self._handshake + data)
+        self._forth(partial(self._server.send, data) if data else self.close, len(data))
+
+    def _from_server(self, data: bytes) -> None:
+        self._back(partial(self._dialer.send, data) if data else self.close, len(data))
+
+    def _identify(self, handshake: bytes) -> None:
+        found = _NAME.search(handshake)
+        self._handshake = None if found or len(handshake) > _HANDSHAKE_MAX else handshake
+        source = found[1].decode(errors="replace") if found else ""
+        if source in self._relay.ports and source != self._target:
+            self._relay.identified += 1
+            self._forth, self._back = self._relay.link(source, self._target), self._relay.link(self._target, source)
+
+
+def _at_once(deliver: Deliver, _size: int) -> None:
+    deliver()
 
 
 @final
 class RouteProxy:
-    """Forwards route connections to the servers in ``ports``, which maps server names to route ports.
+    """Forwards route connections in a thread of its own. ``ports`` maps server names to route ports.
 
-    The proxy reads the server name in the route handshake to find out which server opened a connection. The proxy holds
-    back all traffic to and from a server in the set ``isolated`` until the partition is healed, as if a cable had been
-    unplugged temporarily.
+    The proxy holds back all traffic to and from a server in the set ``isolated`` until the partition is healed, as if a
+    cable had been unplugged temporarily.
     """
 
     def __init__(self, ports: dict[str, int]) -> None:
-        self._targets = ports
-        self._listeners = {name: socket.create_server(("127.0.0.1", 0)) for name in ports}
-        self.ports = {name: each.getsockname()[1] for name, each in self._listeners.items()}
+        self._relay = RouteRelay(Poller(), self._link)
+        for server, port in ports.items():
+            self._relay.add(server, port)
+        self.ports = self._relay.ports
         self.isolated: frozenset[str] = frozenset()
-        self._loop = asyncio.new_event_loop()
+        self._queues: dict[tuple[str, str], deque[Deliver]] = {}
+        self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._run, daemon=True)
 
     def __enter__(self) -> Self:
@@ -37,48 +125,17 @@ class RouteProxy:
         return self
 
     def __exit__(self, *_exc: object) -> None:
-        self._loop.call_soon_threadsafe(self._loop.stop)
+        self._stopping.set()
         self._thread.join()
 
+    def _link(self, source: str, target: str) -> Carry:
+        queue = self._queues.setdefault((source, target), deque())
+        return lambda deliver, _size: queue.append(deliver)
+
     def _run(self) -> None:
-        servers = [
-            self._loop.run_until_complete(asyncio.start_server(partial(self._carry, name), sock=listener))
-            for name, listener in self._listeners.items()
-        ]
-        self._loop.run_forever()
-        for server in servers:
-            server.close()
-        self._loop.run_until_complete(_end_all())
-        self._loop.close()
-
-    async def _carry(self, target: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Forward one connection in both directions."""
-        ends = {target}
-        with suppress(OSError):
-            there, back = await asyncio.open_connection("127.0.0.1", self._targets[target])
-            await asyncio.gather(
-                self._pump(reader, back, ends, knows=False), self._pump(there, writer, ends, knows=True)
-            )
-        writer.close()
-
-    async def _pump(
-        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, ends: set[str], *, knows: bool
-    ) -> None:
-        with suppress(OSError):
-            while data := await reader.read(_CHUNK):
-                if not knows and (found := _NAME.search(data)):
-                    knows = True
-                    ends.add(found[1].decode())
-                while self.isolated & ends:  # noqa: ASYNC110 - another thread changes the set
-                    await asyncio.sleep(_POLL_SECONDS)
-                writer.write(data)
-                await writer.drain()
-        writer.close()
-
-
-async def _end_all() -> None:
-    """Cancel all proxied connections."""
-    tasks = asyncio.all_tasks() - {asyncio.current_task()}
-    for task in tasks:
-        task.cancel()
-    await asyncio.gather(*tasks, return_exceptions=True)
+        while not self._stopping.is_set():
+            self._relay.poller.poll(_POLL_SECONDS)
+            for ends, queue in self._queues.items():
+                while queue and self.isolated.isdisjoint(ends):
+                    queue.popleft()()
+        self._relay.poller.close()

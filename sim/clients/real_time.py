@@ -1,145 +1,128 @@
-"""A single-threaded event loop that runs the simulator's clients in real time over real sockets."""
+"""Runs the simulator's event queue in real time, and connects its clients to real servers."""
 
 from __future__ import annotations
 
-import selectors
-import socket
 from collections.abc import Callable, Mapping
-from heapq import heappop, heappush
-from itertools import count
-from time import monotonic_ns
-from typing import Final, TypeAlias, final
+from functools import partial
+from threading import Event
+from time import monotonic_ns, time_ns
+from typing import Final, final
 
-from refjs.types.units import SECOND, Nanos
+from refjs.testing.sockets import Address, Connection, Poller
+from refjs.types.units import MILLISECOND, SECOND, Nanos
 from sim.clients.session import Caller
+from sim.world.network import Pipe
+from sim.world.world import NEVER, World
 
-Address: TypeAlias = tuple[str, int]
-
-_CHUNK: Final = 65_536
-_SLEEP_SECONDS: Final = 0.05
-
-
-@final
-class LiveLine:
-    """A client's real TCP connection. A failed connection attempt is reported as a disconnect."""
-
-    def __init__(self, live: Live, caller: Caller, server: str, address: Address) -> None:
-        self.server = server
-        self._live = live
-        self._caller = caller
-        self._out = b""
-        self._open = False
-        self._over = False
-        self._socket = socket.socket()
-        self._socket.setblocking(False)  # noqa: FBT003 - the standard library defines this signature
-        self._socket.connect_ex(address)
-        live.selector.register(self._socket, selectors.EVENT_WRITE, self)
-
-    def send(self, data: bytes) -> None:
-        """Send ``data``, buffering whatever the socket cannot accept yet."""
-        if not self._over:
-            self._out += data
-            self._write()
-
-    def hang_up(self) -> None:
-        """Close the connection without calling the client's ``disconnected`` callback."""
-        if not self._over:
-            self._over = True
-            self._live.selector.unregister(self._socket)
-            self._socket.close()
-
-    def ready(self, events: int) -> None:
-        """Handle the socket events that the selector reported."""
-        if not self._open:
-            if self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR):
-                self._lose()
-                return
-            self._open = True
-            self._caller.connected(self)
-        if events & selectors.EVENT_READ:
-            self._read()
-        if not self._over:
-            self._write()
-
-    def _read(self) -> None:
-        try:
-            data = self._socket.recv(_CHUNK)
-        except BlockingIOError:
-            return
-        except OSError:
-            data = b""
-        if data:
-            self._caller.received(self, data)
-        else:
-            self._lose()
-
-    def _write(self) -> None:
-        if not self._open:
-            return
-        try:
-            sent = self._socket.send(self._out) if self._out else 0
-        except BlockingIOError:
-            sent = 0
-        except OSError:
-            self._live.after(0, self._lose)
-            return
-        self._out = self._out[sent:]
-        events = selectors.EVENT_READ | (selectors.EVENT_WRITE if self._out else 0)
-        self._live.selector.modify(self._socket, events, self)
-
-    def _lose(self) -> None:
-        if not self._over:
-            self.hang_up()
-            self._caller.disconnected(self)
+_SLEEP_NS: Final[Nanos] = 50 * MILLISECOND
 
 
 @final
 class Live:
-    """A real-time scheduler that also connects clients to servers. ``addresses`` is keyed by server name."""
+    """A scheduler that keeps ``world`` in step with the real clock, and handles sockets while it waits."""
 
-    def __init__(self, addresses: Mapping[str, Address]) -> None:
-        self.selector = selectors.DefaultSelector()
-        self._addresses = addresses
+    def __init__(self, world: World, poller: Poller | None = None, interrupted: Event | None = None) -> None:
+        """Start the clock. Once ``interrupted`` is set, the event loop raises ``KeyboardInterrupt`` between actions."""
+        self.world = world
+        self.poller = poller or Poller()
+        self.epoch_ns = time_ns()
+        """The wall-clock time at the start of the run."""
+        self.lag_ns: Nanos = 0
+        """The longest time by which an action was late, because this process was busy or not scheduled."""
+        self.end: Nanos = NEVER
+        """The time at which ``wait`` reports that the run is over."""
+        self._interrupted = interrupted or Event()
         self._began = monotonic_ns()
-        self._queue: list[tuple[Nanos, int, Callable[[], None]]] = []
-        self._numbers = count()
 
     @property
     def now(self) -> Nanos:
-        """The time since the start of the run, in nanoseconds."""
-        return monotonic_ns() - self._began
+        """The time since the start of the run. During an action, this is the time at which the action was due."""
+        return self.world.now
 
     def after(self, delay: Nanos, action: Callable[[], None]) -> None:
         """Run ``action`` after ``delay`` nanoseconds."""
-        self.at(self.now + delay, action)
+        self.world.after(delay, action)
 
     def at(self, when: Nanos, action: Callable[[], None]) -> None:
         """Run ``action`` at time ``when``, or immediately if that time has passed."""
-        heappush(self._queue, (when, next(self._numbers), action))
+        self.world.at(when, action)
+
+    def soon(self, action: Callable[[], None]) -> None:
+        """Run ``action`` at the current real time, so that a response is never recorded before it arrived."""
+        self.world.at(monotonic_ns() - self._began, action)
 
     def wait(self, until: Nanos, unless: Callable[[], bool]) -> bool:
         """Run the event loop from within an action, until time ``until`` or until ``unless()`` is true."""
-        self.run_until(until, unless=unless)
-        return True
-
-    def dial(self, caller: Caller, server: str) -> LiveLine:
-        """Open a connection to ``server`` on behalf of ``caller``."""
-        return LiveLine(self, caller, server, self._addresses[server])
+        self.run_until(min(until, self.end), unless=unless)
+        return self.now < self.end
 
     def run_until(self, when: Nanos, *, unless: Callable[[], bool] = lambda: False) -> None:
         """Run the event loop until time ``when`` or until ``unless()`` is true."""
         while self.now < when and not unless():
-            while self._queue and self._queue[0][0] <= self.now:
-                heappop(self._queue)[2]()
-            due = self._queue[0][0] if self._queue else when
-            seconds = min(max(0, min(due, when) - self.now) / SECOND, _SLEEP_SECONDS)
-            for key, events in self.selector.select(seconds):
-                line: LiveLine = key.data
-                line.ready(events)
+            if self._interrupted.is_set():
+                raise KeyboardInterrupt
+            due = min(self.world.next_due() + 1, when)
+            self.poller.poll(min(max(0, due - (monotonic_ns() - self._began)), _SLEEP_NS) / SECOND)
+            real = monotonic_ns() - self._began
+            self.lag_ns = max(self.lag_ns, real - due)
+            self.world.run_until(min(real, when))
 
-    def close(self) -> None:
-        """Close every connection."""
-        for key in list(self.selector.get_map().values()):
-            line: LiveLine = key.data
-            line.hang_up()
-        self.selector.close()
+
+@final
+class LiveLine:
+    """A client's real TCP connection. A failed connection attempt is reported as a disconnect.
+
+    If ``pipes`` is given, the data to and from the server passes through these two pipes of a simulated network.
+    """
+
+    def __init__(
+        self, live: Live, caller: Caller, server: str, address: Address, pipes: tuple[Pipe, Pipe] | None = None
+    ) -> None:
+        self.server = server
+        self._live = live
+        self._caller = caller
+        self._pipes = pipes
+        self._is_over = False
+        self._connection = Connection(live.poller, address, lambda data: live.soon(partial(self._read, data)))
+
+    def send(self, data: bytes) -> None:
+        """Send ``data`` to the server."""
+        if not self._is_over:
+            self._carry(0, partial(self._connection.send, data), len(data))
+
+    def hang_up(self) -> None:
+        """Close the connection without calling the client's ``disconnected`` callback."""
+        if not self._is_over:
+            self._is_over = True
+            self._carry(0, self._connection.close, 0)
+
+    def _read(self, data: bytes) -> None:
+        self._carry(1, partial(self._deliver, data), len(data))
+
+    def _carry(self, direction: int, deliver: Callable[[], None], size: int) -> None:
+        if self._pipes is None:
+            deliver()
+        else:
+            self._pipes[direction].send(deliver, size)
+
+    def _deliver(self, data: bytes) -> None:
+        if self._is_over:
+            return
+        if data:
+            self._caller.received(self, data)
+        else:
+            self._is_over = True
+            self._caller.disconnected(self)
+
+
+@final
+class DirectDialer:
+    """Connects clients to real servers without a simulated network. ``addresses`` is keyed by server name."""
+
+    def __init__(self, live: Live, addresses: Mapping[str, Address]) -> None:
+        self._live = live
+        self._addresses = addresses
+
+    def dial(self, caller: Caller, server: str) -> LiveLine:
+        """Open a connection to ``server`` on behalf of ``caller``."""
+        return LiveLine(self._live, caller, server, self._addresses[server])

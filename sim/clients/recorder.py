@@ -7,30 +7,28 @@ to each server in turn and reads that server's copy of the stream with direct ge
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
-from functools import partial
-from hashlib import sha256
+from dataclasses import dataclass, replace
 from typing import Final, final
 
 import msgspec
 
-from refjs.types.units import SECOND, Nanos, Seq
-from refjs.wire import headers
+from refjs.testing.sockets import Address
+from refjs.types.units import SECOND, Nanos
 from refjs.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS, RETRY_NS, Application
-from sim.clients.real_time import Address, Live
-from sim.clients.session import Answer, no_responders
+from sim.clients.real_time import DirectDialer, Live
+from sim.clients.replica_reader import ReplicaReader
+from sim.clients.session import Answer
 from sim.clients.workload import Workload
 from sim.histories.history import History
-from sim.histories.records import Began, Ended, Mark, Observed, Placed, Quieted
+from sim.histories.records import Began, Ended, Invoked, Mark, Placed, Quieted
 from sim.plans.actions import STREAM, AddStream, clients_of, usual
+from sim.world.world import NEVER, World
 
 KILL_AT_NS: Final[Nanos] = 5 * SECOND
 DOWN_NS: Final[Nanos] = 4 * SECOND
 QUIET_NS: Final[Nanos] = 22 * SECOND
 """How long clients keep running after the killed server restarts, which is longer than an election may take."""
-READ_NS: Final[Nanos] = 60 * SECOND
-"""The time limit for reading one server's copy of the stream."""
 
 
 @final
@@ -57,15 +55,16 @@ class _Info(msgspec.Struct, frozen=True):
 
 def record(servers: Servers, *, kills: int = 1) -> History:
     """Run clients against a three-replica stream, kill its leader ``kills`` times, and return the history."""
-    live = Live(servers.addresses)
+    live = Live(World(0))
     history = History(live)
     names = tuple(servers.addresses)
     actions = (AddStream(0, config={"allow_direct": True}), *usual(every_ms=40, workers=2)[1:])
-    force = Workload(Application(live, live, history, names), actions)
+    app = Application(live, DirectDialer(live, servers.addresses), history, names, epoch_ns=live.epoch_ns)
+    force = Workload(app, actions)
     history.add(Began("recorded", 0, names, clients_of(actions), force.consumers))
     try:
         force.start()
-        nemesis = _Nemesis(servers, live, history)
+        nemesis = _Nemesis(servers, app)
         for number in range(kills):
             nemesis.inject_at(KILL_AT_NS + number * (DOWN_NS + KILL_AT_NS))
         live.run_until(KILL_AT_NS + kills * (DOWN_NS + KILL_AT_NS))
@@ -74,13 +73,16 @@ def record(servers: Servers, *, kills: int = 1) -> History:
         live.run_until(live.now + QUIET_NS)
         force.finish()
         live.run_until(live.now + 3 * SECOND)
-        for name in names:
-            _Reader(live, history, name).read()
+        wanted = range(1, sum(1 for _ in history.of(Invoked)) + 1)  # No publish is stored twice.
+        readers = [ReplicaReader(replace(app, servers=(name,)), STREAM, wanted) for name in names]
+        live.run_until(NEVER, unless=lambda: all(reader.is_over for reader in readers))
+        for observed in filter(None, [reader.finish(live.now) for reader in readers]):
+            history.add(observed)
         if len(names) == AddStream(0).replicas:
             history.add(Placed(live.now, STREAM, names))
         history.add(Ended(live.now, 0, 0))
     finally:
-        live.close()
+        live.poller.close()
     return history
 
 
@@ -88,12 +90,11 @@ def record(servers: Servers, *, kills: int = 1) -> History:
 class _Nemesis:
     """A fault injector that finds the stream leader and kills it."""
 
-    def __init__(self, servers: Servers, live: Live, history: History) -> None:
+    def __init__(self, servers: Servers, app: Application) -> None:
         self._servers = servers
-        self._live = live
-        self._history = history
+        self._live = app.world
+        self._history = app.history
         self._down = ""
-        app = Application(live, live, history, tuple(servers.addresses))
         self._session = app.session("nemesis", lambda: None)
         self._session.open()
 
@@ -121,44 +122,3 @@ class _Nemesis:
         self._history.mark(Mark.KILLED, self._down)
         self._servers.kill(self._down)
         self._live.after(DOWN_NS, self.heal)
-
-
-@final
-class _Reader:
-    """Reads one server's copy of the stream, one message at a time."""
-
-    def __init__(self, live: Live, history: History, server: str) -> None:
-        self._live = live
-        self._history = history
-        self._server = server
-        self._messages: list[tuple[Seq, str]] = []
-        self._done = False
-        app = Application(live, live, history, (server,))
-        self._session = app.session(f"reader-{server}", partial(self._next, 1))
-
-    def read(self) -> None:
-        """Read and record all of the server's messages. If the read times out, nothing is recorded."""
-        self._session.open()
-        self._live.run_until(self._live.now + READ_NS, unless=lambda: self._done)
-        self._session.crash()
-        if self._done:
-            held = tuple(self._messages)
-            digest = sha256(repr(held).encode()).hexdigest()
-            last = held[-1][0] if held else 0
-            self._history.add(Observed(self._live.now, self._server, STREAM, last, digest, held))
-
-    def _next(self, seq: Seq) -> None:
-        body = b'{"seq":%d,"next_by_subj":">"}' % seq
-        subject = f"$JS.API.DIRECT.GET.{STREAM}".encode()
-        self._session.request(subject, body, partial(self._take, seq), timeout_ns=API_TIMEOUT_NS)
-
-    def _take(self, asked: Seq, answer: Answer) -> None:
-        if not isinstance(answer, MsgReceived) or no_responders(answer):
-            self._live.after(RETRY_NS, partial(self._next, asked))
-            return
-        found = headers.get(answer.headers, b"Nats-Sequence")
-        if found is None:
-            self._done = True
-            return
-        self._messages.append((int(found), answer.payload.decode()))
-        self._next(int(found) + 1)

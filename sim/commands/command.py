@@ -64,6 +64,7 @@ def add_parser(subparsers: SubParsers) -> None:
     _profile(one)
     one.add_argument("--save-plan", type=Path, metavar="FILE", help="save the plan as YAML, to edit or replay it")
     _output(one)
+    _real(one)
     one.set_defaults(sim_run=_later("run_command", "run_one"))
     _add_application(commands)
     _add_plan_commands(commands)
@@ -195,6 +196,15 @@ def _output(parser: ArgumentParser) -> None:
     parser.add_argument("--report", type=Path, metavar="FILE", help="save an interactive report (.html)")
     parser.add_argument("--story", action="store_true", help="also print a timeline of the faults and their effects")
     _verbose(parser)
+
+
+def _real(parser: ArgumentParser) -> None:
+    real = parser.add_argument_group("real servers", "play the plan in real time against processes on this machine")
+    real.add_argument("--start", metavar="COMMAND", help="how to start one server, such as 'nats-server -c {config}'")
+    real.add_argument("--upgrade-to", metavar="COMMAND", help="how to start a server after an `upgrade` fault")
+    real.add_argument("--config", type=Path, metavar="FILE", help="give the servers the tuning settings of this file")
+    where = "keep the plan, history, logs and stores in this new folder (default: a temporary one, kept on failure)"
+    real.add_argument("--keep", type=Path, metavar="FOLDER", help=where)
 
 
 def _verbose(parser: ArgumentParser) -> None:

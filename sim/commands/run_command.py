@@ -19,7 +19,7 @@ from sim.faults import describe
 from sim.histories.history import BadHistoryError, History, load
 from sim.histories.records import Ended, Invoked
 from sim.pictures import story
-from sim.plans.plan import BadPlanError, load_plan
+from sim.plans.plan import BadPlanError, Plan, load_plan
 from sim.report import page
 from sim.scenarios.ignored_settings import print_ignored_settings
 from sim.scenarios.registry import scenario_named
@@ -44,6 +44,11 @@ def run_one(args: Namespace) -> int:
     _check_outputs(args)
     seed = next(seed for seed in (args.seed, plan.seed if plan else None, 1) if seed is not None)
     plan = generate_plan(scenario, seed) if plan is None else complete(scenario, seed, plan)
+    if args.start is not None:
+        return _run_real(args, scenario, seed, plan)
+    for option in ("upgrade_to", "config", "keep"):
+        if vars(args)[option] is not None:
+            raise UsageError(f"--{option.replace('_', '-')} applies only to real servers; add --start")
     plan = with_profile(plan, args.profile)
     if args.plan:
         print_ignored_settings(scenario, plan)
@@ -57,6 +62,30 @@ def run_one(args: Namespace) -> int:
         print(as_json(outcome.result, outcome.history, scenario=outcome.scenario, seed=outcome.seed))
     else:
         _print_run(scenario, outcome, verbose=args.verbose)
+        _narrate(args, outcome.history, outcome.result)
+    return outcome.result.exit_code
+
+
+def _run_real(args: Namespace, scenario: Scenario, seed: int, plan: Plan) -> int:
+    """Play a plan against real processes, print the result, and write the requested files."""
+    from sim.commands import real_output  # noqa: PLC0415 - a simulation needs no sockets or processes
+    from sim.real.runner import run_real  # noqa: PLC0415
+
+    if args.profile is not None:
+        raise UsageError("--profile applies only to simulated servers; choose the release with --start")
+    with Progress(f"playing {scenario.name} against real servers for {plan.end_ms / 1000:.0f} s"):
+        options = {"config": args.config, "keep": args.keep}
+        real = run_real(scenario, seed, plan, start=args.start, upgrade_to=args.upgrade_to or "", **options)
+        outcome = real.run
+        if args.save_plan:
+            args.save_plan.write_text(plan.dump(), encoding="utf-8")
+        _keep(args, outcome.history, outcome.result, scenario.question)
+    if args.json:
+        print(
+            as_json(outcome.result, outcome.history, scenario=scenario.name, seed=seed, real=real_output.as_data(real))
+        )
+    else:
+        real_output.print_run(real, verbose=args.verbose)
         _narrate(args, outcome.history, outcome.result)
     return outcome.result.exit_code
 

@@ -109,6 +109,10 @@ class World:
         """Run ``action`` at time ``when``, or immediately if that time has passed."""
         self.after(max(0, when - self.now), action)
 
+    def next_due(self) -> Nanos:
+        """Return the time of the next scheduled action, or ``NEVER`` if no action is scheduled."""
+        return (self._queue[-1].turn + 1) >> 1 if self._queue else NEVER
+
     def run_until(self, when: Nanos) -> None:
         """Advance simulated time to ``when``, running all actions that are due strictly before that time."""
         self._until = when

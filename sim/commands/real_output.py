@@ -1,0 +1,46 @@
+"""Formats the outcome of ``refjs sim run --start`` for the terminal and as JSON."""
+
+from __future__ import annotations
+
+from dataclasses import asdict
+
+from rich.text import Text
+
+from refjs.terminal import make_console, printable
+from refjs.types.units import MILLISECOND, SECOND
+from sim.commands.verdict_table import show
+from sim.faults import describe
+from sim.histories.records import Invoked
+from sim.real.runner import RealRun
+from sim.wording import counted
+
+
+def as_data(real: RealRun) -> dict[str, object]:
+    """Return the JSON field ``real``."""
+    return {
+        "versions": real.versions,
+        "not_played": [asdict(each) for each in real.not_played],
+        "notes": real.notes,
+        "lag_ms": real.lag_ns // MILLISECOND,
+        "folder": None if real.folder is None else str(real.folder),
+    }
+
+
+def print_run(real: RealRun, *, verbose: bool) -> None:
+    """Print the verdict, the steps that were not played, and where the files were kept."""
+    console, run = make_console(soft_wrap=True), real.run
+    show(console, run.result, verbose=verbose)
+    faults = [fault for fault in run.plan.faults if fault.at_ms < run.plan.heal_ms]
+    sizes = [
+        f"{counted(len(real.versions), 'real server')} ({', '.join(dict.fromkeys(real.versions.values()))})",
+        counted(len(faults), "fault"),
+        counted(sum(1 for _ in run.history.of(Invoked)), "publish"),
+    ]
+    lines = [f"{run.scenario}, seed {run.seed}: {', '.join(sizes)} in {run.simulated_ns / SECOND:,.0f} s"]
+    lines += [f"  {describe(fault)}" for fault in faults if verbose]
+    lines += ["Not played as written:"] if real.not_played else []
+    lines += [f"  {each}" for each in real.not_played]
+    lines += [f"Note: {note}" for note in real.notes]
+    lines += [f"The plan, history, logs and stores are in {real.folder}"] if real.folder else []
+    for line in lines:
+        console.print(Text(printable(line)))

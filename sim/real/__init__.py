@@ -1,0 +1,12 @@
+"""Plays the simulator's plans against real server processes (docs/real-clusters.md).
+
+The event queue, the network model, the faults, the clients and the checkers are those of the simulator. The queue runs
+in real time, and every route and client connection passes through the simulated network.
+
+- ``runner`` plays one plan, and ``playable`` first reduces the plan to the steps that real processes allow.
+- ``configuration`` writes each server's configuration file.
+- ``processes`` starts and signals the servers, and ``watchdog`` kills them if this process dies.
+- ``cluster`` is the deployment on which the faults act.
+- ``monitoring`` samples leaders and counters, and ``final_state`` reads every replica at the end.
+- ``plans`` holds plans that reproduce published failures of nats-server.
+"""

@@ -1,0 +1,180 @@
+"""A deployment of real server processes, on which the simulator's faults and clients act."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+from typing import Final, final
+
+from refjs.raft.messages import Members
+from refjs.testing.sockets import LOOPBACK
+from refjs.types.units import ServerId
+from sim.clients.application import Application
+from sim.clients.real_time import Live, LiveLine
+from sim.clients.session import Caller
+from sim.clients.workload import Workload
+from sim.cluster.console import Console
+from sim.faults.targets import Reply
+from sim.histories.history import History
+from sim.histories.records import Failed, Mark, Outcome
+from sim.plans.actions import Action
+from sim.real.fleet import Fleet
+from sim.real.monitoring import SAMPLE_NS, Monitor
+from sim.real.playable import readable
+from sim.real.processes import RealHost
+from sim.world.releases import Release
+from sim.world.settings import ServerSettings, Settings
+
+_REPLICAS_MAX: Final = 5
+
+
+@final
+class RealCluster:
+    """Implements ``Deployment`` and ``Operated`` for a fleet of real servers."""
+
+    def __init__(self, live: Live, history: History, fleet: Fleet, actions: tuple[Action, ...]) -> None:
+        self.notes: list[str] = []
+        self.refusals: dict[str, str] = {}
+        """The last error of each kind of operator request, or an empty string if one such request succeeded."""
+        self.monitor = Monitor(live, history, is_cluster=fleet.is_cluster)
+        app = Application(live, self, history, fleet.setup.server_names, epoch_ns=live.epoch_ns)
+        self.workload = Workload(app, readable(actions))
+        self._live = live
+        self._history = history
+        self._fleet = fleet
+        self._console = Console(app, self._connect)
+        self._evacuating: set[tuple[str, int]] = set()
+        """The processes that are being decommissioned, by server name and generation."""
+        self._backends = {name: [name] for name in fleet.setup.server_names}
+        """The servers behind each address that clients connect to, in round-robin order."""
+        self._lines: list[LiveLine] = []
+        self._is_over = False
+
+    def start(self) -> None:
+        """Start the clients and the monitoring. The servers are already running."""
+        for host in self.hosts:
+            self.monitor.watch(host)
+        self.workload.start()
+        self._notice_exits()
+
+    def stop(self) -> None:
+        """Disconnect the clients for good, and stop the monitoring."""
+        self._notice_exits()
+        self._is_over = self.monitor.is_stopped = True
+        for line in self._lines:
+            line.hang_up()
+
+    def dial(self, caller: Caller, server: str) -> LiveLine:
+        """Open a connection from a client to one of the servers at the given address."""
+        return self._connect(caller, caller.name, server)
+
+    def _connect(self, caller: Caller, endpoint: str, address: str) -> LiveLine:
+        server, *others = self._backends[address]
+        self._backends[address] = [*others, server]
+        network, port = self._fleet.network, self._fleet.all[server].ports.client
+        pipes = network.pipe(endpoint, server), network.pipe(server, endpoint)
+        line = LiveLine(self._live, caller, server, (LOOPBACK, port), pipes)
+        self._lines.append(line)
+        if self._is_over:
+            line.hang_up()
+        return line
+
+    def _notice_exits(self) -> None:
+        """Record each server that has exited on its own. A server may stop if it finds its files corrupted."""
+        if self._is_over:
+            return
+        for host in self.hosts:
+            if report := host.exit_report():
+                if host.files.is_damaged:
+                    self.notes.append(f"after its files were corrupted, {report}")
+                elif not host.is_retiring:
+                    self._history.add(Failed(self._live.now, "server", (report,)))
+                self._history.mark(Mark.KILLED, host.name, detail="exited")
+                host.kill()
+        self._live.after(SAMPLE_NS, self._notice_exits)
+
+    # -- ``Deployment``
+
+    @property
+    def hosts(self) -> Sequence[RealHost]:
+        """The servers that are not permanently down."""
+        return self._fleet.hosts
+
+    @property
+    def clients(self) -> Sequence[str]:
+        """The network endpoints of the clients."""
+        return self.workload.endpoints
+
+    def leader(self) -> str | None:
+        """Return the leader of the first stream as of the last sample."""
+        return self.monitor.leader(self.workload.stream)
+
+    def step_down(self) -> None:
+        """Ask the stream's leader to step down."""
+        self.workload.ask_for_another_leader()
+
+    def reshape(self, members: tuple[str, ...]) -> None:
+        """Scale the stream to ``len(members)`` replicas. The cluster chooses the servers."""
+        self.workload.scale(self.workload.stream, min(len(members), _REPLICAS_MAX))
+
+    def retire(self, server: str) -> None:
+        """Put a server into lame duck mode. A real server soon exits then, so an evacuation must finish first."""
+        host = self._fleet.all[server]
+        if (server, host.generation) not in self._evacuating or not self.keeps(server):
+            host.retire()
+
+    def configure(self, server: str, settings: Settings) -> None:
+        """Change a server's settings from its next start. ``playable`` removes the faults that change accounts."""
+        if isinstance(settings, ServerSettings):
+            self._fleet.settings[server] = settings
+
+    def reinstall(self, server: str, release: Release) -> None:
+        """Switch to the command for upgrades, or back to the first command if the plan started with ``release``."""
+        installation, is_rollback = self._fleet.installation, release == self._fleet.setup.profile
+        self._fleet.all[server].command = installation.start if is_rollback else installation.upgrade_to
+
+    # -- ``Operated``
+
+    def add_server(self, instead_of: str) -> RealHost:
+        """Add a server, which clients reach through the address of ``instead_of`` or another address that they know."""
+        host, gone = self._fleet.add(), self._fleet.gone
+        if instead_of and instead_of not in gone:
+            self._evacuating.add((instead_of, self._fleet.all[instead_of].generation))
+        shared = [backends for backends in self._backends.values() if instead_of in backends]
+        backends = shared[0] if shared else min(self._backends.values(), key=len)
+        backends[:] = [host.name, *(each for each in backends if each not in gone)]
+        self.monitor.watch(host)
+        return host
+
+    def give_up(self, server: str) -> None:
+        """Remove a stopped server permanently."""
+        self._fleet.gone.add(server)
+        self.monitor.streams.pop(server, None)
+        for backends in self._backends.values():
+            if server in backends and len(backends) > 1:
+                backends.remove(server)
+
+    def ask(self, request: str, body: dict[str, object], heard: Callable[[Reply], None]) -> None:
+        """Send an API request as the operator."""
+
+        def note(reply: Reply) -> None:
+            if self.refusals.get(request) != "":
+                self.refusals[request] = "" if reply.outcome is Outcome.OK else reply.error
+            heard(reply)
+
+        self._console.ask(request, body, note)
+
+    def members(self) -> Members:
+        """Return the members that the metadata leader reports, or no members if there is no leader."""
+        return Members(tuple(map(ServerId, self.monitor.members)) if self.monitor.leader() else ())
+
+    def keeps(self, server: str) -> bool:
+        """Return whether the server has a replica, or is named as a peer of any stream."""
+        reported = self.monitor.streams
+        named = (server in each.cluster.servers() for held in reported.values() for each in held.values())
+        return bool(reported.get(server)) or any(named)
+
+    def quorum_left(self) -> int:
+        """Return a majority of the surviving members if most members are permanently down, and 0 otherwise."""
+        members = self.monitor.members
+        left = len(set(members) - self._fleet.gone)
+        return left // 2 + 1 if 0 < 2 * left <= len(members) and not self.monitor.leader() else 0

@@ -1,0 +1,179 @@
+"""Reads the final state of real servers: each replica's messages, the consumers' positions and the placements.
+
+The routes are closed while the replicas are read, so that no server can answer in the place of another.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from dataclasses import replace
+from functools import partial
+from typing import Final, final
+
+import msgspec
+
+from refjs.testing.sockets import LOOPBACK
+from refjs.types.time_text import parse_time
+from refjs.types.units import SECOND, Nanos
+from refjs.wire.client import MsgReceived
+from sim.clients.application import API_TIMEOUT_NS, Application
+from sim.clients.real_time import DirectDialer, Live
+from sim.clients.replica_reader import ReplicaReader
+from sim.clients.session import Answer
+from sim.histories.history import History
+from sim.histories.records import Listed, Observed, Placed, Position, Record
+from sim.real.fleet import Fleet
+from sim.real.monitoring import Counters, Placement, StreamDetail
+from sim.world.server import ProcessState
+from sim.world.world import NEVER
+
+_ATTEMPTS: Final = 3
+_SETTLE_NS: Final[Nanos] = 4 * SECOND
+"""The pause before replicas that differ are read again. They may differ because a message has just expired."""
+
+
+@final
+class _Info(msgspec.Struct, frozen=True):
+    """The fields that are read from a stream info response. ``config`` is None if the response is an error."""
+
+    config: dict[str, object] | None = None
+    state: Counters = Counters()
+    cluster: Placement = Placement()
+
+
+@final
+class FinalState:
+    """Reads the running servers of a fleet. Every record gets the time ``at``, which is the end of the run."""
+
+    def __init__(self, live: Live, fleet: Fleet, at: Nanos) -> None:
+        self.notes: list[str] = []
+        self._live = live
+        self._fleet = fleet
+        self._at = at
+        self._hosts = [host for host in fleet.hosts if host.life is ProcessState.RUNNING]
+        addresses = {host.name: (LOOPBACK, host.ports.client) for host in self._hosts}
+        self._app = Application(live, DirectDialer(live, addresses), History(live), tuple(addresses))
+        self._session = self._app.session("final", lambda: None) if addresses else None
+        self._infos: dict[str, _Info] = {}
+
+    def read(self, streams: Iterable[str]) -> list[Record]:
+        """Return the records of the final state. ``streams`` names the streams that the plan created."""
+        if self._session is None:
+            return []
+        self._session.open()
+        self._live.run_until(
+            self._live.now + API_TIMEOUT_NS, unless=lambda: bool(self._session and self._session.usable)
+        )
+        names = {*streams, *(name for page in self._pages().values() for name in page or ())}
+        for name in sorted(names):
+            self._ask_about(name)
+        self._session.crash()
+        for attempt in range(1, _ATTEMPTS + 1):
+            with self._fleet.relay.severed():
+                held, copies = self._read_replicas()
+            states = {(stream, (each.last_seq, each.digest)) for (_, stream), each in copies.items() if each}
+            if attempt == _ATTEMPTS or len(states) == len(dict(states)):
+                break
+            self._live.run_until(self._live.now + _SETTLE_NS)
+        placed = [Placed(self._at, name, self._placement(name)) for name in self._infos]
+        return [*self._contents(held, copies), *self._positions(held), *placed]
+
+    def _request(self, subject: str, body: bytes = b"") -> _Info:
+        """Send a stream API request, and try other servers if it fails."""
+        assert self._session is not None, "a server is running"
+        for _ in range(_ATTEMPTS):
+            answers: list[Answer] = []
+            self._session.request(f"$JS.API.STREAM.{subject}".encode(), body, answers.append, timeout_ns=_SETTLE_NS)
+            self._live.run_until(NEVER, unless=partial(bool, answers))
+            if isinstance(answers[0], MsgReceived) and answers[0].payload:
+                return msgspec.json.decode(answers[0].payload, type=_Info)
+            self._session.move_on()
+            self._live.run_until(self._live.now + SECOND)
+        return _Info()
+
+    def _ask_about(self, stream: str) -> None:
+        """Request a stream's info, and enable direct gets if the stream lacks them."""
+        info = self._request(f"INFO.{stream}")
+        if info.config is not None:
+            self._infos[stream] = info
+            if not info.config.get("allow_direct"):
+                self._request(f"UPDATE.{stream}", msgspec.json.encode(info.config | {"allow_direct": True}))
+                self._live.run_until(self._live.now + _SETTLE_NS)
+
+    def _placement(self, stream: str) -> tuple[str, ...]:
+        return tuple(sorted(self._infos[stream].cluster.servers())) if self._fleet.is_cluster else self._app.servers
+
+    def _pages(self) -> dict[str, dict[str, StreamDetail] | None]:
+        """Return the streams on each server's ``/jsz`` page, or None for a server without that page."""
+        return {name: page and page.streams() for name, page in self._fleet.pages(self._live).items()}
+
+    def _read_replicas(self) -> tuple[dict[str, dict[str, StreamDetail]], dict[tuple[str, str], Observed | None]]:
+        """Return the streams that each server holds, and each copy by server and stream, or None if it is unreadable.
+
+        A server without a ``/jsz`` page is assumed to hold the streams that are placed on it.
+        """
+        pages = self._pages()
+        held = {server: self._assumed(server) if page is None else page for server, page in pages.items()}
+        readers = [
+            ReplicaReader(replace(self._app, servers=(server,)), name, _sequences(detail.state))
+            for server, streams in held.items()
+            for name, detail in streams.items()
+        ]
+        self._live.run_until(NEVER, unless=lambda: all(reader.is_over for reader in readers))
+        copies: dict[tuple[str, str], Observed | None] = {}
+        for reader in readers:
+            state = held[reader.server][reader.stream].state
+            copy = reader.finish(self._at, None if pages[reader.server] is None else state.last_seq)
+            is_busy = bool(state.messages) and parse_time(state.last_ts) > self._live.epoch_ns + self._live.now - SECOND
+            copies[reader.server, reader.stream] = copy and msgspec.structs.replace(copy, busy=is_busy)
+        return held, copies
+
+    def _assumed(self, server: str) -> dict[str, StreamDetail]:
+        return {
+            name: StreamDetail(name, info.state)
+            for name, info in self._infos.items()
+            if server in self._placement(name)
+        }
+
+    def _contents(
+        self, held: dict[str, dict[str, StreamDetail]], copies: dict[tuple[str, str], Observed | None]
+    ) -> list[Record]:
+        """Return the replicas' messages and the servers' stream lists.
+
+        An unreadable replica counts as lagging. If no replica of some stream is readable, nothing is returned, because
+        the checkers would report that stream's messages as lost.
+        """
+        unread = [key for key, copy in copies.items() if copy is None]
+        self.notes += [f"{server} did not answer direct gets for its replica of {stream}" for server, stream in unread]
+        if {stream for _, stream in unread} - {stream for (_, stream), copy in copies.items() if copy}:
+            return []
+        records: list[Record] = [copy for copy in copies.values() if copy]
+        records += [Observed(self._at, server, stream, 0, "", ()) for server, stream in unread]
+        details = [detail for streams in held.values() for detail in streams.values()]
+        consumers = {f"{each.name}/{consumer.name}" for each in details for consumer in each.consumer_detail}
+        for server, streams in held.items() if any(page is not None for page in self._pages().values()) else ():
+            # A server reports only its own replicas, so it is assumed to know the streams that belong elsewhere.
+            known = {each.name for each in details} | self._infos.keys()
+            elsewhere = {name for name in known if name not in self._infos or server not in self._placement(name)}
+            records.append(Listed(self._at, server, tuple(sorted({*streams, *elsewhere, *consumers}))))
+        return records
+
+    def _positions(self, held: dict[str, dict[str, StreamDetail]]) -> list[Record]:
+        return [
+            Position(
+                self._at,
+                server,
+                f"{name}/{consumer.name}",
+                consumer.delivered.stream_seq,
+                consumer.ack_floor.stream_seq,
+                stream.state.last_seq,
+                consumer.config.opt_start_seq,
+            )
+            for server, streams in held.items()
+            for name, stream in streams.items()
+            for consumer in stream.consumer_detail
+        ]
+
+
+def _sequences(state: Counters) -> range:
+    return range(max(1, state.first_seq), state.last_seq + 1)

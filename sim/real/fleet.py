@@ -1,0 +1,145 @@
+"""The servers of one real run, with their configuration and the proxy between them."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import Final, final
+
+from refjs.testing.route_proxy import Carry, Deliver, RouteRelay
+from refjs.testing.sockets import LOOPBACK, Connection, Poller
+from refjs.types.units import MILLISECOND, SECOND, Nanos
+from sim.bad_input import BadInputError
+from sim.clients.real_time import Live
+from sim.plans.plan import Plan
+from sim.real.configuration import Tuning, render
+from sim.real.monitoring import JSZ, SAMPLE_NS, Jsz, fetch
+from sim.real.processes import RealHost, Supervisor
+from sim.world.network import Network
+from sim.world.server import ProcessState
+from sim.world.settings import ServerSettings
+from sim.world.setup import Setup, server_name
+from sim.world.world import NEVER
+
+START_NS: Final[Nanos] = 60 * SECOND
+"""The time that a server gets to accept clients after it was started, and that a new cluster gets to form."""
+_PROBE_NS: Final[Nanos] = 50 * MILLISECOND
+_VERSION: Final = re.compile(rb'"version":\s*"([\w.+-]+)"')
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class Installation:
+    """How to run the servers: the commands before and after an upgrade, the settings, and a folder for the files."""
+
+    start: Sequence[str]
+    upgrade_to: Sequence[str]
+    tuning: Tuning
+    folder: Path
+
+
+@final
+class Fleet:
+    """The servers of a plan. Their routes pass through a proxy, and from there through ``network``."""
+
+    def __init__(self, supervisor: Supervisor, installation: Installation, plan: Plan, network: Network) -> None:
+        self.installation = installation
+        self.network = network
+        self.setup = plan.setup or Setup()
+        self.is_cluster = len(plan.server_names) > 1
+        self.relay = RouteRelay(Poller(), self._link)
+        self._is_formed = False
+        self.all: dict[str, RealHost] = {}
+        self.gone: set[str] = set()
+        """The servers that are permanently down."""
+        self.settings: dict[str, ServerSettings] = {}
+        """The settings that a fault has changed."""
+        self.versions: dict[str, str] = {}
+        """The version that each server last announced to a client."""
+        self._supervisor = supervisor
+        self._tuning = installation.tuning.syncing(self.setup.sync_interval)
+        self._has_accounts = any(fault.needs_accounts() for fault in plan.faults)
+        for _ in range(self.setup.servers):
+            self.add()
+
+    @property
+    def hosts(self) -> list[RealHost]:
+        """The servers that are not permanently down."""
+        return [host for name, host in self.all.items() if name not in self.gone]
+
+    def add(self) -> RealHost:
+        """Add a stopped server with the next free name."""
+        name, installation = server_name(len(self.all) + 1), self.installation
+        host = self.all[name] = RealHost(self._supervisor, name, installation.folder, installation.start, self._render)
+        self.relay.add(name, host.ports.route)
+        return host
+
+    def boot(self, live: Live) -> None:
+        """Start the servers and wait until they have a metadata leader, or raise ``BadInputError``."""
+        for host in self.hosts:
+            host.start()
+        for host in self.await_listening(live):
+            problem = host.exit_report() or f"{host.name} accepted no client within {START_NS // SECOND} s"
+            raise BadInputError(f"the servers did not start: {problem}")
+        deadline = live.now + START_NS
+        while self.is_cluster and any(page and not page.meta_cluster.leader for page in self.pages(live).values()):
+            problem = next(filter(None, [host.exit_report() for host in self.hosts]), "")
+            if problem or live.now > deadline:
+                problem = problem or f"no metadata leader was elected within {START_NS // SECOND} s"
+                raise BadInputError(f"the servers did not form a cluster: {problem}")
+            live.run_until(live.now + SAMPLE_NS)
+        self._is_formed = True
+
+    def pages(self, live: Live) -> dict[str, Jsz | None]:
+        """Return the ``/jsz`` page of each running server, or None for a server that does not serve one."""
+        hosts = [host for host in self.hosts if host.life is ProcessState.RUNNING]
+        pages: dict[str, Jsz | None] = {}
+        for host in hosts:
+            fetch(live, host, JSZ, Jsz, partial(pages.__setitem__, host.name))
+        live.run_until(NEVER, unless=lambda: len(pages) == len(hosts))
+        return {host.name: pages[host.name] for host in hosts}
+
+    def await_listening(self, live: Live) -> list[RealHost]:
+        """Wait until every running server greets a client or exits, and return the servers that did not greet one."""
+        silent = [host for host in self.hosts if host.life is ProcessState.RUNNING]
+
+        def probe(host: RealHost) -> None:
+            def received(data: bytes) -> None:
+                connection.close()
+                if data.startswith(b"INFO"):
+                    found = _VERSION.search(data)
+                    self.versions[host.name] = found[1].decode() if found else "unknown"
+                    silent.remove(host)
+                elif not host.exit_report():
+                    live.after(_PROBE_NS, partial(probe, host))
+
+            connection = Connection(live.poller, (LOOPBACK, host.ports.client), received)
+
+        for host in silent:
+            probe(host)
+        live.run_until(
+            live.now + START_NS,
+            unless=lambda: all(host.life is ProcessState.DOWN or host.exit_report() for host in silent),
+        )
+        return silent
+
+    def _link(self, source: str, target: str) -> Carry:
+        """Return one direction of a route, which bypasses the simulated network until the plan's clock starts."""
+        pipe = self.network.pipe(source, target)
+
+        def carry(deliver: Deliver, size: int) -> None:
+            if self._is_formed:
+                pipe.send(deliver, size)
+            else:
+                deliver()
+
+        return carry
+
+    def _render(self, host: RealHost) -> str:
+        settings = self.settings.get(host.name, ServerSettings())
+        settings = replace(settings, tags=(*self.setup.tags.get(host.name, ()), *settings.tags))
+        ports = {each.name: self.relay.ports[each.name] for each in self.hosts if self.is_cluster}
+        return render(host, self._tuning, settings, ports, accounts=self._has_accounts)

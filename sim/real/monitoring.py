@@ -1,0 +1,211 @@
+"""Samples the monitoring endpoints of real servers, and records leadership changes and stream counters."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Final, TypeVar, final
+
+import msgspec
+
+from refjs.cluster.logs import META
+from refjs.testing.sockets import LOOPBACK, Connection
+from refjs.types.units import MILLISECOND, SECOND, Nanos, Seq
+from sim.clients.real_time import Live
+from sim.histories.history import History
+from sim.histories.records import Mark, Sized
+from sim.real.processes import RealHost
+from sim.world.server import ProcessState
+
+T = TypeVar("T")
+
+SAMPLE_NS: Final[Nanos] = 500 * MILLISECOND
+_SAMPLES_PER_COUNT: Final = 4
+"""The stream counters are read with every fourth sample, which is as often as in the simulator."""
+_TIMEOUT_NS: Final[Nanos] = 10 * SECOND
+JSZ: Final = "/jsz?accounts=1&streams=1&consumers=1&config=1"
+
+
+@final
+class Peer(msgspec.Struct, frozen=True):
+    """Another member of a Raft group."""
+
+    name: str = ""
+
+
+@final
+class Placement(msgspec.Struct, frozen=True):
+    """The ``cluster`` field of a stream's details."""
+
+    raft_group: str = ""
+    leader: str = ""
+    replicas: tuple[Peer, ...] | None = None
+
+    def servers(self) -> set[str]:
+        """Return the members that the field names."""
+        return {self.leader, *(peer.name for peer in self.replicas or ())} - {""}
+
+
+@final
+class Counters(msgspec.Struct, frozen=True):
+    """The ``state`` field of a stream's details."""
+
+    first_seq: Seq = 0
+    last_seq: Seq = 0
+    messages: int = 0
+    bytes: int = 0
+    num_deleted: int = 0
+    last_ts: str = ""
+
+
+@final
+class _Sequences(msgspec.Struct, frozen=True):
+    stream_seq: Seq = 0
+
+
+@final
+class _Start(msgspec.Struct, frozen=True):
+    opt_start_seq: Seq = 0
+
+
+@final
+class ConsumerDetail(msgspec.Struct, frozen=True):
+    """One server's copy of a consumer."""
+
+    name: str
+    config: _Start = _Start()
+    delivered: _Sequences = _Sequences()
+    ack_floor: _Sequences = _Sequences()
+
+
+@final
+class StreamDetail(msgspec.Struct, frozen=True):
+    """One server's copy of a stream."""
+
+    name: str
+    state: Counters = Counters()
+    cluster: Placement = Placement()
+    stream_raft_group: str = ""
+    consumer_detail: tuple[ConsumerDetail, ...] = ()
+
+
+@final
+class _Account(msgspec.Struct, frozen=True):
+    stream_detail: tuple[StreamDetail, ...] = ()
+
+
+@final
+class Jsz(msgspec.Struct, frozen=True):
+    """The fields that are read from a server's ``/jsz`` page."""
+
+    meta_cluster: Placement = Placement()
+    account_details: tuple[_Account, ...] = ()
+
+    def streams(self) -> dict[str, StreamDetail]:
+        """Return the streams of which the server has a replica, by name."""
+        return {stream.name: stream for account in self.account_details for stream in account.stream_detail}
+
+
+@final
+class _Group(msgspec.Struct, frozen=True):
+    """The fields that are read from one Raft group on a server's ``/raftz`` page."""
+
+    state: str = ""
+    term: int = 0
+    peers: dict[str, Peer] | None = None
+
+
+def fetch(live: Live, host: RealHost, path: str, kind: type[T], done: Callable[[T | None], None]) -> None:
+    """Request a monitoring page, and call ``done`` once with its content, or with None if the request fails."""
+    response, generation, waiting = bytearray(), host.generation, [done]
+
+    def finish() -> None:
+        connection.close()
+        head, _, body = response.partition(b"\r\n\r\n")
+        try:
+            page = msgspec.json.decode(body, type=kind) if head[9:12] == b"200" else None
+        except msgspec.DecodeError:
+            page = None
+        while waiting:
+            waiting.pop()(page if host.generation == generation else None)
+
+    def received(data: bytes) -> None:
+        response.extend(data)
+        if not data:
+            live.soon(finish)
+
+    connection = Connection(live.poller, (LOOPBACK, host.ports.monitor), received)
+    connection.send(b"GET %b HTTP/1.0\r\n\r\n" % path.encode())
+    live.after(_TIMEOUT_NS, lambda: finish() if waiting else None)
+
+
+@final
+class Monitor:
+    """Samples every server until ``is_stopped`` is set. A leadership that is shorter than a sample can be missed."""
+
+    def __init__(self, live: Live, history: History, *, is_cluster: bool) -> None:
+        self.is_stopped = False
+        self.streams: dict[str, dict[str, StreamDetail]] = {}
+        """The streams that each server last reported."""
+        self.members: tuple[str, ...] = ()
+        """The members of the metadata group, as its leader last reported them."""
+        self._live = live
+        self._history = history
+        self._is_cluster = is_cluster
+        self._names = {"_meta_": META}
+        """Maps the Raft group names of the monitoring pages to those of a history. Consumer groups are left out."""
+        self._terms: dict[tuple[RealHost, int], dict[str, int]] = {}
+        """The groups that each process leads, with their terms."""
+
+    def watch(self, host: RealHost, number: int = 0) -> None:
+        """Sample a server now and at regular intervals."""
+        if self.is_stopped:
+            return
+        if host.life is ProcessState.RUNNING:
+            if number % _SAMPLES_PER_COUNT == 0 or not self.streams.get(host.name):
+                fetch(self._live, host, JSZ, Jsz, partial(self._count, host))
+            for path in ("/raftz", "/raftz?acc=$G") if self._is_cluster else ():
+                note = partial(self._note_leaders, host, is_meta=path == "/raftz")
+                fetch(self._live, host, path, dict[str, dict[str, _Group]], note)
+        self._live.after(SAMPLE_NS, partial(self.watch, host, number + 1))
+
+    def leader(self, stream: str = "") -> str | None:
+        """Return the running leader with the highest term of a stream, or by default of the metadata group."""
+        leading = [
+            (term, host.name)
+            for (host, generation), terms in self._terms.items()
+            for group, term in terms.items()
+            if generation == host.generation and (f"/{stream}-" in group if stream else group == META)
+        ]
+        if leading or not stream:
+            return max(leading)[1] if leading else None
+        claims = (name for name, held in self.streams.items() if stream in held and held[stream].cluster.leader == name)
+        return None if self._terms else next(claims, None)  # The servers have no /raftz page.
+
+    def _count(self, host: RealHost, page: Jsz | None) -> None:
+        if page is None or self.is_stopped:
+            return
+        self.streams[host.name] = page.streams()
+        for name, stream in page.streams().items():
+            group, state = stream.cluster.raft_group or stream.stream_raft_group, stream.state
+            self._names[group] = f"$G/{name}-{group.rpartition('-')[2]}"
+            counts = state.first_seq, state.last_seq, state.messages, state.bytes, state.num_deleted
+            self._history.add(Sized(self._live.now, host.name, name, *counts))
+
+    def _note_leaders(self, host: RealHost, page: dict[str, dict[str, _Group]] | None, *, is_meta: bool) -> None:
+        if page is None or self.is_stopped:
+            return
+        groups = {
+            self._names[name]: each for found in page.values() for name, each in found.items() if name in self._names
+        }
+        leading = {name: each for name, each in groups.items() if each.state == "LEADER" and (name == META) == is_meta}
+        terms = self._terms.setdefault((host, host.generation), {})
+        for name, term in list(terms.items()):
+            if (name == META) == is_meta and (name not in leading or leading[name].term != term):
+                self._history.mark(Mark.DEPOSED, host.name, group=name, term=terms.pop(name))
+        for name, group in leading.items():
+            if name not in terms:
+                terms[name] = group.term
+                self._history.mark(Mark.LED, host.name, group=name, term=group.term)
+        if META in leading and self.leader() == host.name:
+            self.members = (host.name, *(peer.name for peer in (leading[META].peers or {}).values()))

@@ -1,0 +1,252 @@
+"""Real server processes, with their commands, ports and store directories."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import Final, NamedTuple, NoReturn, final
+
+from refjs.testing.sockets import LOOPBACK
+from refjs.types.units import Nanos
+from sim.bad_input import BadInputError
+from sim.world.disk import Fate
+from sim.world.server import ProcessState
+from sim.world.world import Action
+
+_LOG_TAIL: Final = 4096
+
+
+def parse_command(text: str, option: str) -> tuple[str, ...]:
+    """Split a command line like a shell, or raise ``BadInputError`` if it cannot start a server."""
+    try:
+        words = shlex.split(text)
+    except ValueError as error:
+        raise BadInputError(f"{option} is not a valid command line: {str(error).lower()}") from None
+    if not any("{config}" in word for word in words):
+        raise BadInputError(f"{option} must contain {{config}}, as in 'nats-server -c {{config}}'")
+    program = shutil.which(os.path.expanduser(words[0]))  # noqa: PTH111 - Path would drop the "./" of "./nats-server"
+    if program is None:
+        raise BadInputError(f"{option} names the program {words[0]!r}, which is missing or not executable")
+    return (program, *words[1:])
+
+
+class Ports(NamedTuple):
+    """The ports on which one server listens."""
+
+    client: int
+    route: int
+    monitor: int
+
+
+@final
+class Supervisor:
+    """Owns the processes and ports of a run. After ``close``, or the death of this process, no server is left."""
+
+    def __init__(self) -> None:
+        self._running: list[subprocess.Popen[bytes]] = []
+        self._reserved: list[socket.socket] = []
+        program = [sys.executable, "-I", "-S", str(Path(__file__).with_name("watchdog.py"))]
+        self._watchdog = subprocess.Popen(program, stdin=subprocess.PIPE, bufsize=0, start_new_session=True)  # noqa: S603
+
+    def reserve(self) -> Ports:
+        """Return three free ports.
+
+        On Linux, a bound socket that does not listen keeps the kernel from giving a stopped server's port to another
+        program, and still lets the server listen on it.
+        """
+        sockets = [socket.socket() for _ in Ports._fields]
+        self._reserved += sockets
+        for each in sockets:
+            each.bind((LOOPBACK, 0))
+            each.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        ports = Ports(*(each.getsockname()[1] for each in sockets))
+        for each in () if sys.platform == "linux" else sockets:
+            each.close()
+        return ports
+
+    def start(self, command: Sequence[str], log: Path) -> subprocess.Popen[bytes]:
+        """Start a process in its own process group, so that signals also reach the children of a wrapper script."""
+        with log.open("ab") as output:
+            process = subprocess.Popen(  # noqa: S603 - the user's own command
+                command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True
+            )
+        self._running.append(process)
+        self._notify(process.pid)
+        return process
+
+    def send_signal(self, process: subprocess.Popen[bytes], number: signal.Signals) -> None:
+        """Send a signal to a process and its children."""
+        with suppress(ProcessLookupError, PermissionError):  # macOS refuses to signal a group of zombies.
+            os.killpg(process.pid, number)
+
+    def kill(self, process: subprocess.Popen[bytes]) -> None:
+        """Kill a process and its children, and wait for the process to end."""
+        self.send_signal(process, signal.SIGKILL)
+        process.wait()
+        self._running.remove(process)
+        self._notify(-process.pid)
+
+    def close(self) -> None:
+        """Kill every process, and release the ports."""
+        for process in self._running:  # Kill all at once, so that no server reacts to the end of another.
+            self.send_signal(process, signal.SIGKILL)
+        for process in list(self._running):
+            self.kill(process)
+        self._watchdog.communicate()
+        for each in self._reserved:
+            each.close()
+
+    def _notify(self, number: int) -> None:
+        assert self._watchdog.stdin is not None, "the watchdog reads from a pipe"
+        self._watchdog.stdin.write(b"%d\n" % number)
+
+
+@final
+class Store:
+    """The files in a server's store directory, named relative to its ``jetstream`` folder."""
+
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
+        self.is_damaged = False
+        """Whether a fault has corrupted a file since the store was last wiped."""
+        self._root = directory / "jetstream"
+
+    def list(self, prefix: str) -> Sequence[str]:
+        """Return the sorted names of the files that start with ``prefix``."""
+        paths = (Path(folder, file) for folder, _, files in os.walk(self._root) for file in files)
+        names = (path.relative_to(self._root).as_posix() for path in paths)
+        return sorted(name for name in names if name.startswith(prefix))
+
+    def read(self, name: str) -> bytes:
+        """Return the content of a file, or empty bytes if the file does not exist."""
+        return self.read_part(name, 0, -1)
+
+    def read_part(self, name: str, at: int, size: int) -> bytes:
+        """Return up to ``size`` bytes of a file, starting at offset ``at``."""
+        with suppress(FileNotFoundError), (self._root / name).open("rb") as file:
+            file.seek(at)
+            return file.read(size)
+        return b""
+
+    def tamper(self, name: str, data: bytes) -> None:
+        """Replace the content of a file, unless the server has removed the file's folder."""
+        self.is_damaged = True
+        with suppress(FileNotFoundError):
+            (self._root / name).write_bytes(data)
+
+    def wipe(self) -> None:
+        """Erase all files."""
+        self.is_damaged = False
+        shutil.rmtree(self.directory, ignore_errors=True)
+
+
+@final
+class RealHost:
+    """One real server, as faults see it. ``configuration`` returns the text of its configuration file."""
+
+    def __init__(
+        self,
+        supervisor: Supervisor,
+        name: str,
+        folder: Path,
+        command: Sequence[str],
+        configuration: Callable[[RealHost], str],
+    ) -> None:
+        self.name = name
+        self.command = command
+        self.ports = supervisor.reserve()
+        self.files = Store(folder / name)
+        self.log = folder / f"{name}.log"
+        self.life = ProcessState.DOWN
+        self.step_ns: Nanos = 0
+        self.generation = 0
+        """The number of times that the process has ended."""
+        self.is_retiring = False
+        """Whether the process is in lame duck mode, and may therefore exit."""
+        self._supervisor = supervisor
+        self._config_file = folder / f"{name}.conf"
+        self._configuration = configuration
+        self._process: subprocess.Popen[bytes] | None = None
+
+    def start(self) -> None:
+        """Start the process if it is down, without waiting for it to listen."""
+        if self._process is None:
+            self._config_file.write_text(self._configuration(self), encoding="utf-8")
+            words = [word.replace("{name}", self.name) for word in self.command]
+            words = [word.replace("{config}", str(self._config_file)) for word in words]
+            self._process = self._supervisor.start(words, self.log)
+            self.life = ProcessState.RUNNING
+
+    def kill(self) -> None:
+        """Kill the process with SIGKILL."""
+        if self._process is not None:
+            self._supervisor.kill(self._process)
+            self._process, self.life, self.is_retiring = None, ProcessState.DOWN, False
+            self.generation += 1
+
+    def fail_power(self, _fate: Fate, /) -> int:
+        """Kill the process. The operating system keeps every write, so the number of lost writes is 0."""
+        self.kill()
+        return 0
+
+    def pause(self) -> None:
+        """Suspend the process with SIGSTOP."""
+        if self._signal(signal.SIGSTOP):
+            self.life = ProcessState.PAUSED
+
+    def resume(self) -> None:
+        """Resume the process with SIGCONT."""
+        if self._signal(signal.SIGCONT):
+            self.life = ProcessState.RUNNING
+
+    def retire(self) -> None:
+        """Put the server into lame duck mode with SIGUSR2."""
+        self.is_retiring = self.is_retiring or self._signal(signal.SIGUSR2)
+
+    def exit_report(self) -> str:
+        """Return how the process ended and the last line of its log, or an empty string if it has not ended."""
+        code = None if self._process is None else self._process.poll()
+        if code is None:
+            return ""
+        with self.log.open("rb") as log:
+            log.seek(max(0, self.log.stat().st_size - _LOG_TAIL))
+            lines = log.read().decode(errors="replace").strip().splitlines()
+        how = f"exited with code {code}" if code >= 0 else f"was ended by signal {-code}"
+        return f"{self.name} {how}" + (f"; its log ends with: {lines[-1].strip():.200}" if lines else "")
+
+    def _signal(self, number: signal.Signals) -> bool:
+        if self._process is not None:
+            self._supervisor.send_signal(self._process, number)
+        return self._process is not None
+
+    # -- ``playable`` removes the faults that use the following parts of the ``Host`` interface.
+
+    @property
+    def disk(self) -> NoReturn:
+        """A real disk cannot be slowed or filled."""
+        raise NotImplementedError
+
+    @property
+    def clock(self) -> NoReturn:
+        """A real clock cannot be read by a fault."""
+        raise NotImplementedError
+
+    def cut_in_write(self, _writes: int, _cut: Action, /) -> None:
+        """Reject the call, because a real write cannot be interrupted."""
+        raise NotImplementedError
+
+    def set_clock(self, _by_ns: Nanos, /) -> None:
+        """Reject the call, because a real clock cannot be set."""
+        raise NotImplementedError
+
+    def set_drift(self, _drift_ppm: int, /) -> None:
+        """Reject the call, because a real clock cannot be slowed."""
+        raise NotImplementedError

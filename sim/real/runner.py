@@ -1,0 +1,223 @@
+"""Plays one plan against real server processes, and checks the history."""
+
+from __future__ import annotations
+
+import re
+import shutil
+import signal
+import tempfile
+import threading
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from time import process_time
+from typing import Final, final
+
+from refjs.types.units import MILLISECOND, SECOND, Nanos
+from sim.bad_input import BadInputError
+from sim.checkers.verdict import Kind, seconds
+from sim.clients.real_time import Live
+from sim.faults import Upgrade
+from sim.histories.history import History
+from sim.histories.records import Began, Copies, Ended, Failed, Marked, Quieted
+from sim.plans.actions import ADMINISTRATOR, AddStream, Ask, Meddle, Send, clients_of
+from sim.plans.nemesis import Nemesis
+from sim.plans.plan import BadPlanError, Plan, check
+from sim.real.cluster import RealCluster
+from sim.real.configuration import Tuning, read_tuning
+from sim.real.final_state import FinalState
+from sim.real.fleet import Fleet, Installation
+from sim.real.playable import NotPlayed, playable
+from sim.real.processes import Supervisor, parse_command
+from sim.scenarios.run_checks import check_run
+from sim.scenarios.scenario import DRAIN_NS, Run, Scenario, complete, generate_plan, promised
+from sim.world.network import Network
+from sim.world.setup import Setup
+from sim.world.topology import build
+from sim.world.world import World
+
+SERVERS_MAX: Final = 15
+_SIMULATED_ONLY: Final = {"leaf_clusters": "leaf nodes", "operator_mode": "servers in operator mode"}
+_LAG_NS: Final[Nanos] = SECOND
+"""The checkers tolerate delays up to this length, so a longer stall of this process is reported."""
+_NO_FILES: Final = re.compile(r"\b0 files")
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class RealRun:
+    """The outcome of a run against real processes. ``run.plan`` is the plan as it was played."""
+
+    run: Run
+    not_played: tuple[NotPlayed, ...]
+    notes: tuple[str, ...]
+    """Remarks that help to interpret the result, such as ignored settings."""
+    versions: dict[str, str]
+    """The version that each server announced at the start, followed by ``to VERSION`` if it changed."""
+    lag_ns: Nanos
+    """The longest time by which a client or the proxy was late. A large value means an overloaded machine."""
+    folder: Path | None
+    """The folder with the plan, history, configurations, logs and stores, or None if it was deleted."""
+
+
+@final
+@dataclass(slots=True)
+class _Played:
+    history: History = field(default_factory=History)
+    notes: list[str] = field(default_factory=list)
+    versions: dict[str, str] = field(default_factory=dict)
+    lag_ns: Nanos = 0
+
+
+def run_real(  # noqa: PLR0913 - the arguments of ``run``, and one keyword for each command-line option
+    scenario: Scenario,
+    seed: int,
+    plan: Plan | None = None,
+    *,
+    start: str,
+    upgrade_to: str = "",
+    config: Path | None = None,
+    keep: Path | None = None,
+) -> RealRun:
+    """Play a scenario or a plan against real servers, which takes as long as the plan's ``end_ms``.
+
+    ``start`` is the command line of one server, in which ``{config}`` stands for its configuration file. An ``upgrade``
+    fault switches to the command ``upgrade_to``. ``config`` is a configuration file whose tuning settings all servers
+    get. The run's files are kept in the new folder ``keep``, or else in a temporary folder if the run fails.
+
+    Raises ``BadInputError`` if an argument is invalid or the servers do not start. No server outlives the call.
+    """
+    commands = parse_command(start, "--start"), parse_command(upgrade_to, "--upgrade-to") if upgrade_to else ()
+    tuning = Tuning() if config is None else read_tuning(config)
+    whole = generate_plan(scenario, seed) if plan is None else complete(scenario, seed, plan)
+    check(whole)
+    plan, not_played = playable(whole, can_upgrade=bool(upgrade_to))
+    _check_playable(scenario, plan, upgrades=bool(upgrade_to))
+    folder, started, is_kept = _make_folder(keep), process_time(), keep is not None
+    try:
+        (folder / "plan.yaml").write_text(whole.dump(), encoding="utf-8")
+        with _deferred_signals() as interrupted, closing(Supervisor()) as supervisor:
+            played = _play(supervisor, Installation(*commands, tuning, folder), plan, interrupted)
+        history = played.history
+        result = check_run(history, promised(scenario, plan), scenario.checkers)
+        is_kept = is_kept or result.kind is not Kind.OK
+        history.save(folder / "history.jsonl")
+    finally:
+        if not is_kept:
+            shutil.rmtree(folder, ignore_errors=True)
+    not_played += [
+        NotPlayed(
+            f"{seconds(mark.at)}: the corruption of files on {mark.server}", "no file matched or changed", "a kill"
+        )
+        for mark in history.of(Marked)
+        if _NO_FILES.search(mark.detail)
+    ]
+    notes = [f"these settings of {config} were not used: {', '.join(tuning.ignored)}"] if tuning.ignored else []
+    run = Run(scenario.name, seed, plan, history, result, next(history.of(Ended)).at, process_time() - started)
+    more = played.versions, played.lag_ns, folder if is_kept else None
+    return RealRun(run, tuple(not_played), (*notes, *played.notes), *more)
+
+
+def _check_playable(scenario: Scenario, plan: Plan, *, upgrades: bool) -> None:
+    """Raise ``BadPlanError`` if nothing meaningful would be left of a run on real processes."""
+    if scenario.guest is not None or scenario.name in _SIMULATED_ONLY:
+        what = _SIMULATED_ONLY.get(scenario.name, "applications")
+        raise BadPlanError(f"only the simulator can run {what}; run {scenario.name} without --start")
+    if not any(isinstance(action, AddStream | Send | Ask | Meddle) for action in plan.clients or ()):
+        raise BadPlanError("the plan creates no stream that real servers could be tested with; add `add_stream`")
+    if len(plan.server_names) > SERVERS_MAX:
+        raise BadPlanError(f"the plan has {len(plan.server_names)} servers, but --start runs at most {SERVERS_MAX}")
+    if upgrades and not any(isinstance(fault, Upgrade) for fault in plan.faults):
+        raise BadPlanError("--upgrade-to needs a plan with an `upgrade` fault, such as the scenario `upgrade`")
+
+
+def _make_folder(keep: Path | None) -> Path:
+    if keep is None:
+        return Path(tempfile.mkdtemp(prefix="refjs-real-"))
+    keep.mkdir(parents=True, exist_ok=True)
+    if any(keep.iterdir()):
+        raise BadInputError(f"the folder {keep} is not empty; give --keep a new folder")
+    return keep.resolve()
+
+
+@contextmanager
+def _deferred_signals() -> Iterator[threading.Event]:
+    """Turn the signals that end a command into an event, so that they cannot interrupt the cleanup."""
+    interrupted = threading.Event()
+    is_main = threading.current_thread() is threading.main_thread()
+    numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP) if is_main else ()
+    numbers_caught = [number for number in numbers if signal.getsignal(number) not in (signal.SIG_IGN, None)]
+    before = {number: signal.signal(number, lambda *_: interrupted.set()) for number in numbers_caught}
+    try:
+        yield interrupted
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
+
+
+def _play(supervisor: Supervisor, installation: Installation, plan: Plan, interrupted: threading.Event) -> _Played:
+    """Start the servers, play the plan, and read the final state."""
+    setup, world = plan.setup or Setup(), World(plan.seed or 0)
+    clients = clients_of(plan.clients or ())
+    topology = build(setup.shape, plan.server_names, (ADMINISTRATOR, *clients), setup.latency_ns)
+    fleet = Fleet(supervisor, installation, plan, Network(world, topology, setup.weather))
+    with closing(fleet.relay.poller):
+        fleet.boot(Live(World(0), fleet.relay.poller, interrupted))  # The plan's clock starts afterwards.
+        first, live = dict(fleet.versions), Live(world, fleet.relay.poller, interrupted)
+        history = History(live)
+        cluster = RealCluster(live, history, fleet, plan.clients or ())
+        cast = setup.server_names, clients, cluster.workload.consumers
+        history.add(Began(plan.scenario, world.seed, *cast, plan=plan.as_data(), tags=plan.tags(), real=True))
+        Nemesis(world, fleet.network, history, cluster).follow(plan)
+        cluster.start()
+        _run_phases(live, history, fleet, cluster, plan)
+        cluster.stop()
+        played = _Played(history.detached(), cluster.notes + _remarks(live, fleet, cluster), lag_ns=live.lag_ns)
+        _record_end(live, played, fleet, cluster)
+    for name, version in fleet.versions.items():
+        played.versions[name] = version if first.get(name, version) == version else f"{first[name]} to {version}"
+    return played
+
+
+def _run_phases(live: Live, history: History, fleet: Fleet, cluster: RealCluster, plan: Plan) -> None:
+    """Run the fault phase and the recovery phase.
+
+    A simulated server starts instantly. A real one does not, so the recovery phase begins when every server listens.
+    """
+    heal, live.end = plan.heal_ms * MILLISECOND, plan.end_ms * MILLISECOND
+    live.run_until(heal + 1)
+    history.records[:] = [record for record in history.records if not isinstance(record, Quieted)]
+    fleet.await_listening(live)
+    history.add(Quieted(live.now))
+    live.end += live.now - heal
+    live.run_until(live.end - DRAIN_NS)
+    cluster.workload.finish()
+    live.run_until(live.end)
+
+
+def _remarks(live: Live, fleet: Fleet, cluster: RealCluster) -> list[str]:
+    notes = [f"the request {request} never succeeded: {error}" for request, error in cluster.refusals.items() if error]
+    if fleet.is_cluster and not fleet.relay.identified:
+        notes.append("no route handshake contained a server_name, so network faults did not affect the routes")
+    if not cluster.monitor.streams:
+        notes.append("the servers have no /jsz page, so faults for the leader hit the first running server")
+    if live.lag_ns > _LAG_NS:
+        notes.append(
+            f"this process stalled for {seconds(live.lag_ns)}, so a missed deadline may be the machine's fault"
+        )
+    return notes
+
+
+def _record_end(live: Live, played: _Played, fleet: Fleet, cluster: RealCluster) -> None:
+    end, history, streams = live.now, played.history, cluster.workload.streams
+    undone, final_state = cluster.workload.undone(), FinalState(live, fleet, end)
+    records = final_state.read(added.stream for added in streams)
+    for added in streams if records else ():
+        if added.mirror or added.sources:
+            history.add(Copies(end, added.stream, added.mirror or added.sources[0], bool(added.mirror)))
+    history.records += records
+    played.notes += final_state.notes
+    if undone:
+        history.add(Failed(end, "clients", tuple(undone)))
+    history.add(Ended(end, 0, 0))
