@@ -6,7 +6,7 @@ from typing import Final
 
 from refjs.types.units import SECOND, Nanos
 from sim.checkers.evidence import Evidence
-from sim.checkers.verdict import Verdict, conclude, seconds
+from sim.checkers.verdict import Finding, Verdict, conclude, seconds, violation
 from sim.histories.records import AccountChanged, AccountChangeSent, LoginTried, Mark
 
 GRACE_NS: Final[Nanos] = 8 * SECOND
@@ -22,7 +22,7 @@ def account_changes(evidence: Evidence) -> Verdict:
     confirmed = {each.number: each for each in evidence.of(AccountChanged)}
     wiped = {mark.server for mark in evidence.marks if mark.mark is Mark.WIPED}
     changes, logins = evidence.of(AccountChangeSent), evidence.of(LoginTried)
-    findings: list[str] = []
+    findings: list[Finding] = []
     for login in logins:
         sent = [each for each in changes if each.account == login.account and each.at <= login.at]
         due = [each for each in sent if _is_due(confirmed.get(each.number), login, evidence.quiet_at, wiped)]
@@ -30,11 +30,11 @@ def account_changes(evidence: Evidence) -> Verdict:
         if not due:
             possible |= {False}  # The account may not exist yet.
         if (not login.error) not in possible:
-            result = (
-                f"refused a user of {login.account} ({login.error})" if login.error else f"admitted {login.account}"
-            )
             cause = f"after '{due[-1].change}' at {seconds(due[-1].at)}" if due else "before the account was opened"
-            findings.append(f"{login.server} {result} at {seconds(login.at)}, {cause}")
+            request = f"login to the account {login.account} (sent at {seconds(login.since)})"
+            expected = f"{'success' if login.error else 'a refusal'} {cause}"
+            actual = f"refused the user ({login.error})" if login.error else "admitted the user"
+            findings.append(violation(login.at, request, expected=expected, actual=f"{login.server} {actual}"))
     return conclude("accounts", "every server enforces the latest change to an account", findings, examined=len(logins))
 
 

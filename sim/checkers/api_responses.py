@@ -6,7 +6,7 @@ from typing import Final
 
 from sim.checkers.evidence import Evidence
 from sim.checkers.leadership import leader_due
-from sim.checkers.verdict import Verdict, conclude, seconds
+from sim.checkers.verdict import Finding, Verdict, conclude, seconds, violation
 from sim.histories.records import Reanswered, VectorPlayed
 
 M5: Final = "every conformance vector and every script gets the expected responses"
@@ -20,7 +20,7 @@ def answered_as_written(evidence: Evidence) -> Verdict:
     """
     if evidence.had_wrong_clocks():
         return conclude("M5", M5, [], examined=0)
-    findings: list[str] = []
+    findings: list[Finding] = []
     examined = 0
     stable_at = leader_due(evidence)
     for talk in evidence.of(VectorPlayed):
@@ -28,15 +28,22 @@ def answered_as_written(evidence: Evidence) -> Verdict:
             continue
         examined += 1
         if talk.place:
-            which = f"{talk.vector}, which {talk.client} started at {seconds(talk.since)}"
-            findings.append(f"{which}, failed at {talk.place}: expected {talk.expected}, got {talk.came}")
+            request = f"{talk.place} of {talk.vector} ({talk.client} started it at {seconds(talk.since)})"
+            request = f"{talk.request}, {request}" if talk.request else request
+            actual = f"the client got {talk.came}"
+            findings.append(violation(talk.failed_at or talk.at, request, expected=talk.expected, actual=actual))
     return conclude("M5", M5, findings, examined=examined)
 
 
 def answered_once(evidence: Evidence) -> Verdict:
     """M7: check that no request gets a second response before the first fault occurs."""
     findings = [
-        f"{each.client} got a second response to one request at {seconds(each.at)}: {each.answer}"
+        violation(
+            each.at,
+            f"request{f' to {each.request}' if each.request else ''} by {each.client}",
+            expected="one response",
+            actual=f"a second response arrived: {each.answer}",
+        )
         for each in evidence.of(Reanswered)
     ]
     return conclude("M7", M7, findings, examined=len(evidence.requests))

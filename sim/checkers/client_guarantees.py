@@ -6,16 +6,16 @@ from collections.abc import Iterator
 from itertools import accumulate, pairwise
 from typing import Final
 
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from refjs.types.units import Nanos, Seq
 from sim.checkers.consumer_acks import first_answers
 from sim.checkers.consumer_limits import pauses_of
 from sim.checkers.delivery_order import by_consumer
-from sim.checkers.evidence import Evidence
+from sim.checkers.evidence import Evidence, delivery_of, info_request, reported_by
 from sim.checkers.expectations import Interest, Removals
 from sim.checkers.leadership import leader_due
-from sim.checkers.verdict import Verdict, conclude, seconds
+from sim.checkers.verdict import Finding, Verdict, conclude, seconds, violation
 from sim.histories.records import (
     Acked,
     Action,
@@ -30,6 +30,7 @@ from sim.histories.records import (
     StreamInfoSeen,
     StreamTerms,
 )
+from sim.wording import listed
 from sim.world.world import NEVER
 
 C11: Final = "a message is not redelivered before its ack wait or NAK delay has elapsed"
@@ -46,7 +47,7 @@ def ack_wait_respected(evidence: Evidence) -> Verdict:
 
     Each in-progress ack restarts the ack wait. The check is skipped if any server clock was skewed.
     """
-    findings: list[str] = []
+    findings: list[Finding] = []
     examined = 0
     if evidence.had_wrong_clocks():
         return conclude("C11", C11, [], examined=0, note="server clocks were skewed")
@@ -68,10 +69,9 @@ def ack_wait_respected(evidence: Evidence) -> Verdict:
             answers = [each for each in heard.get((consumer, delivered.seq), []) if _since(each) >= before.at]
             due = _due(sent, limits.ack_wait, answers)
             if delivered.at < due - evidence.bounds.clock_ns:
-                findings.append(
-                    f"{consumer} delivered {delivered.value} ({delivered.seq}) at {seconds(before.at)} and again at "
-                    f"{seconds(delivered.at)}, but redelivery was not due until {seconds(due)}"
-                )
+                expected = f"no redelivery before {seconds(due)} after the delivery at {seconds(before.at)}"
+                actual = "the message was delivered again"
+                findings.append(violation(delivered.at, delivery_of(delivered), expected=expected, actual=actual))
     return conclude("C11", C11, findings, examined=examined)
 
 
@@ -88,7 +88,7 @@ def delivered_in_time(evidence: Evidence) -> Verdict:
             in_vain.setdefault(pull.consumer, []).append((pull.at, end.at))
     if evidence.had_wrong_clocks():
         return conclude("C13", C13, [], examined=0, note="server clocks were skewed")
-    findings: list[str] = []
+    findings: list[Finding] = []
     paused = {each.record.target for each in evidence.requests if each.record.action in {Action.PAUSE, Action.RESUME}}
     for consumer, waits in in_vain.items():
         terms = evidence.consumer_terms().get(consumer)
@@ -97,7 +97,8 @@ def delivered_in_time(evidence: Evidence) -> Verdict:
         for what, since, until in _waited(evidence, consumer):
             late = [end for begin, end in waits if min(end, until) - max(begin, since) > evidence.bounds.clock_ns]
             if late:
-                findings.append(f"a pull from {consumer} expired at {seconds(late[0])}, although {what}")
+                request, expected = f"pull request to {consumer}", f"a message because {what}"
+                findings.append(violation(late[0], request, expected=expected, actual="the request expired"))
     return conclude("C13", C13, findings, examined=sum(map(len, in_vain.values())))
 
 
@@ -141,7 +142,7 @@ def _waited(evidence: Evidence, consumer: str) -> Iterator[tuple[str, Nanos, Nan
             due = one.at + terms.longest_wait()
             until = min(NEVER if following is None else following.at, answered.get(seq, NEVER))
             if until - due > slack and one.at >= stable_at and not 0 < terms.max_deliver <= one.delivery:
-                yield f"{one.value} ({seq}) had been due for redelivery since {seconds(due)}", due, until
+                yield f"{one.value} (sequence {seq}) had been due for redelivery since {seconds(due)}", due, until
 
 
 def _most_unanswered(given: dict[Seq, list[Delivered]], answered: dict[Seq, Nanos]) -> int:
@@ -185,7 +186,7 @@ def _since(answer: Heard | Acked) -> Nanos:
 
 def configs_converge(evidence: Evidence) -> Verdict:
     """M4: check that servers report the most recently requested configuration after changes have propagated."""
-    findings: list[str] = []
+    findings: list[Finding] = []
     examined = 0
     changes = (Action.CREATE_STREAM, Action.UPDATE_STREAM, Action.CREATE_CONSUMER, Action.PAUSE, Action.RESUME)
     changed = max((request.invoked for request in evidence.asked(*changes)), default=0)
@@ -198,11 +199,7 @@ def configs_converge(evidence: Evidence) -> Verdict:
         if reports.stream not in streams:
             streams[reports.stream] = [_compared(terms) for terms in evidence.possible_terms(reports.stream)]
         if streams[reports.stream] and _compared(reports.terms) not in streams[reports.stream]:
-            who = f"{reports.server or 'a server'} reported to {reports.client} at {seconds(reports.at)}"
-            findings.append(
-                f"{who} that {reports.stream} has {reports.terms}, but the request was for "
-                f"{streams[reports.stream][-1]}"
-            )
+            findings.append(_other_config(reports, streams[reports.stream][-1], _compared(reports.terms)))
     consumers, paused = evidence.consumer_terms(), pauses_of(evidence)
     for of_consumer in evidence.of(ConsumerInfoSeen):
         if of_consumer.since >= stable_at and of_consumer.consumer in consumers:
@@ -211,15 +208,26 @@ def configs_converge(evidence: Evidence) -> Verdict:
     return conclude("M4", M4, findings, examined=examined)
 
 
-def _unlike(reports: ConsumerInfoSeen, terms: ConsumerTerms, paused: list[tuple[Nanos, Nanos]]) -> list[str]:
+def _unlike(reports: ConsumerInfoSeen, terms: ConsumerTerms, paused: list[tuple[Nanos, Nanos]]) -> list[Finding]:
     """Return a violation for each way in which a consumer info response differs from the requested state."""
-    who = f"{reports.server or 'a server'} reported to {reports.client} at {seconds(reports.at)}"
-    findings: list[str] = []
+    findings: list[Finding] = []
     if reports.terms is not None and reports.terms != terms:
-        findings.append(f"{who} that {reports.consumer} has {reports.terms}, but the request was for {terms}")
-    if not reports.paused and any(begin < reports.since and reports.at < end for begin, end in paused):
-        findings.append(f"{who} that {reports.consumer} is not paused, although a pause was in effect")
+        findings.append(_other_config(reports, terms, reports.terms))
+    pauses = [begin for begin, end in paused if begin < reports.since and reports.at < end]
+    if pauses and not reports.paused:
+        expected, actual = f"the pause from {seconds(pauses[0])}", reported_by(reports, "that it is not paused")
+        findings.append(violation(reports.at, info_request(reports), expected=expected, actual=actual))
     return findings
+
+
+def _other_config(
+    info: StreamInfoSeen | ConsumerInfoSeen, asked: StreamTerms | ConsumerTerms, reported: StreamTerms | ConsumerTerms
+) -> Finding:
+    """Return a violation that names the settings in which a reported configuration differs from the requested one."""
+    wanted, actual = asdict(asked), asdict(reported)
+    names = [name for name in wanted if wanted[name] != actual[name]]
+    one, other = (listed(f"{name} {config[name]}" for name in names) for config in (wanted, actual))
+    return violation(info.at, info_request(info), expected=f"the requested {one}", actual=reported_by(info, other))
 
 
 def _compared(terms: StreamTerms) -> StreamTerms:

@@ -8,10 +8,10 @@ from typing import Final, NamedTuple
 
 from refjs.types.units import SECOND, Nanos, Seq
 from sim.checkers.delivery_order import sent_after
-from sim.checkers.evidence import Evidence, Publish
+from sim.checkers.evidence import Evidence, Publish, reported_by
 from sim.checkers.expectations import Interest, Removals
 from sim.checkers.leadership import leader_due
-from sim.checkers.verdict import Kind, Verdict, conclude, seconds
+from sim.checkers.verdict import Finding, Kind, Verdict, conclude, seconds, violation
 from sim.histories.records import Acked, Action, Delivered, Outcome, Pulled, Unlogged
 from sim.world.world import NEVER
 
@@ -33,30 +33,32 @@ class _Given(NamedTuple):
 
 def floors_monotone(evidence: Evidence) -> Verdict:
     """C3: check that a server's reported ack floor never decreases and never passes an unacknowledged message."""
-    findings: list[str] = []
+    findings: list[Finding] = []
     delivered, acked = _first_deliveries(evidence), _done_with(evidence)
     stored = {consumer: _due(evidence, consumer) for consumer in {floor.consumer: None for floor in evidence.floors}}
     seen: dict[tuple[str, str], Seq] = {}
     for floor in evidence.floors:
         before = seen.get((floor.consumer, floor.server), 0)
         seen[floor.consumer, floor.server] = max(before, floor.floor)
-        reported = f"{floor.server} reported ack floor {floor.floor} of {floor.consumer} at {seconds(floor.at)}"
+        request, actual = f"info request for consumer {floor.consumer}", reported_by(floor, f"ack floor {floor.floor}")
         if floor.floor < before:
-            findings.append(f"{reported}, but had already reported {before}")
+            expected = f"an ack floor of at least {before} as in an earlier response"
+            findings.append(violation(floor.at, request, expected=expected, actual=actual))
         covered = stored[floor.consumer]
         news = covered[bisect_right(covered, before) : bisect_right(covered, floor.floor)]
         for state, times in (("delivered", delivered), ("acknowledged", acked)):
             known = times.get(floor.consumer, {}) if state == "delivered" or floor.consumer in times else None
             claimed = [] if known is None else [seq for seq in news if known.get(seq, NEVER) > floor.at]
             if claimed and not _may_be_given_up(evidence, floor.consumer, claimed):
-                findings.append(f"{reported}, but sequence {claimed[0]} had not been {state}")
+                expected = f"a lower ack floor because sequence {claimed[0]} had not been {state}"
+                findings.append(violation(floor.at, request, expected=expected, actual=actual))
                 break
     return conclude("C3", C3, findings, examined=len(evidence.floors))
 
 
 def at_least_once(evidence: Evidence) -> Verdict:
     """C4: check that each consumer delivered every required message and that no redelivery is overdue."""
-    findings: list[str] = []
+    findings: list[Finding] = []
     examined = 0
     first = _first_deliveries(evidence)
     for consumer in evidence.consumers:
@@ -68,40 +70,50 @@ def at_least_once(evidence: Evidence) -> Verdict:
         after = _expected_progress(evidence, interest)
         missing = [publish for publish in due if publish.seq not in received and publish.seq <= after]
         if missing and not _may_be_given_up(evidence, consumer, [publish.seq for publish in missing]):
-            findings += [f"{publish} was never delivered to {consumer}" for publish in missing]
+            expected, actual = f"a delivery from {consumer}", "the run ended and the message was never delivered"
+            findings += [violation(evidence.ended_at, each, expected=expected, actual=actual) for each in missing]
         findings += _abandoned(evidence, interest, due)
     return conclude("C4", C4, findings, examined=examined, kind=Kind.LIVENESS)
 
 
 def double_acks_final(evidence: Evidence) -> Verdict:
     """C6: check that a consumer never redelivers a message after the server has confirmed its ack."""
-    findings: list[str] = []
+    findings: list[Finding] = []
     acked = {
         (record.consumer, record.seq): record for record in reversed(evidence.confirmed_acks)
     }  # the earliest confirmation wins
     sent = sent_after(evidence) if acked else {}
-    inconsistent: list[str] = []
+    inconsistent: list[Finding] = []
     for delivered in evidence.delivered:
         record = acked.get((delivered.consumer, delivered.seq))
         earliest = sent.get((delivered.consumer, delivered.consumer_seq), delivered.at)
         if record is None or earliest <= record.at:
             continue
-        ack = f"the ack of sequence {delivered.seq} on {delivered.consumer} was confirmed at {seconds(record.at)}"
+        ack, expected = _ack(record.client, record.consumer, record.seq, record.at), "no further delivery"
         if delivered.at > record.at:
-            findings.append(f"{ack}, but the message was redelivered at {seconds(delivered.at)}")
+            findings.append(violation(delivered.at, ack, expected=expected, actual="the message was redelivered"))
         else:  # The delivery arrived before it can have been sent, for example because consumer sequences were reused.
-            inconsistent.append(
-                f"{ack}, but other records imply that consumer sequence {delivered.consumer_seq}, which delivered the "
-                f"message, was not sent before {seconds(earliest)}"
+            actual = (
+                f"the message arrived with consumer sequence {delivered.consumer_seq}, which other records imply was "
+                f"not sent before {seconds(earliest)}"
             )
+            inconsistent.append(violation(delivered.at, ack, expected=expected, actual=actual))
     findings = findings or inconsistent
     findings += [
-        f"the ack of sequence {each.seq} on {each.consumer} was confirmed at {seconds(each.confirmed)}, "
-        "but is missing from the stream's Raft log"
+        violation(
+            each.at,
+            _ack(each.client, each.consumer, each.seq, each.confirmed),
+            expected="a committed log entry",
+            actual="the ack was missing from the stream's Raft log",
+        )
         for each in evidence.of(Unlogged)
         if not evidence.may_be_gone(each.consumer)  # a consumer that is being deleted need not persist acks
     ]
     return conclude("C6", C6, findings, examined=len(acked))
+
+
+def _ack(client: str, consumer: str, seq: Seq, confirmed: Nanos) -> str:
+    return f"ack of sequence {seq} on {consumer} by {client} (confirmed at {seconds(confirmed)})"
 
 
 def first_answers(evidence: Evidence) -> dict[str, dict[Seq, Nanos]]:
@@ -169,15 +181,19 @@ def _unanswered(evidence: Evidence, interest: Interest) -> dict[Seq, _Given]:
     return {seq: _Given(delivered, max(delivered.at, at_work.get(seq, 0))) for seq, delivered in last.items()}
 
 
-def _abandoned(evidence: Evidence, interest: Interest, due: list[Publish]) -> list[str]:
+def _abandoned(evidence: Evidence, interest: Interest, due: list[Publish]) -> list[Finding]:
     """Return a violation for each unacknowledged message that was not redelivered long after its ack wait expired."""
     given, led = _unanswered(evidence, interest), leader_due(evidence)
     limit, bound = evidence.ended_at - interest.terms.longest_wait(), evidence.bounds.leader_ns
     overdue = {seq: each.last for seq, each in given.items() if max(each.heard_at + bound, led) < limit}
     over = given_up(evidence, interest, overdue) | _in_line(evidence, interest, overdue)
     return [
-        f"{publish} was delivered to {interest.name} at {seconds(overdue[publish.seq].at)}, never acknowledged, and "
-        "never delivered again"
+        violation(
+            evidence.ended_at,
+            publish,
+            expected=f"{interest.name} to repeat its unacknowledged delivery from {seconds(overdue[publish.seq].at)}",
+            actual="the run ended and the message was never delivered again",
+        )
         for publish in due
         if publish.seq in overdue and publish.seq not in over
     ]

@@ -7,11 +7,11 @@ from typing import Final
 from refjs.types.units import Nanos, Seq
 from sim.checkers.consumer_acks import first_answers, given_up
 from sim.checkers.delivery_order import sent_after
-from sim.checkers.evidence import Evidence
+from sim.checkers.evidence import Evidence, delivery_of, pull_request, reported_by
 from sim.checkers.expectations import Interest, Removals
 from sim.checkers.leadership import leader_due, led_by_two
-from sim.checkers.verdict import Verdict, conclude, seconds
-from sim.histories.records import Action, ConsumerTerms, Delivered, Mark, Outcome, Pulled, PullEnded
+from sim.checkers.verdict import Finding, Verdict, conclude, seconds, violation
+from sim.histories.records import Action, ConsumerTerms, Delivered, FloorSeen, Mark, Outcome, Pulled, PullEnded
 from sim.wording import counted
 from sim.world.world import NEVER
 
@@ -25,7 +25,7 @@ DEPOSED: Final = "409 Leadership Change"
 def bounds_kept(evidence: Evidence) -> Verdict:
     """C5: check that no consumer exceeds its limits, using both server reports and client observations."""
     terms = evidence.consumer_terms()
-    findings: list[str] = []
+    findings: list[Finding] = []
     for floor in evidence.floors:
         limits = terms.get(floor.consumer, ConsumerTerms())
         for name, count, most in (
@@ -33,13 +33,17 @@ def bounds_kept(evidence: Evidence) -> Verdict:
             ("waiting pulls", floor.waiting, limits.max_waiting),
         ):
             if 0 < most < count:
-                where = f"{floor.server} reported at {seconds(floor.at)}"
-                findings.append(f"{where} that {floor.consumer} had {count} {name}, but the limit is {most}")
+                findings.append(_wrong_count(floor, f"at most {most} {name}", count))
     for consumer, limits in terms.items():
         if limits.ack_policy == "explicit" and limits.max_ack_pending > 0:
             findings += _too_many_pending(evidence, consumer, limits)
     findings += [
-        f"{each.consumer} delivered {_label(each)} with delivery count {each.delivery}, but max_deliver is {most}"
+        violation(
+            each.at,
+            delivery_of(each),
+            expected=f"a delivery count within max_deliver {most}",
+            actual=f"the delivery count was {each.delivery}",
+        )
         for each in evidence.delivered
         if 0 < (most := terms.get(each.consumer, ConsumerTerms()).max_deliver) < each.delivery
     ]
@@ -53,21 +57,20 @@ def silent_while_paused(evidence: Evidence) -> Verdict:
 
     The check is skipped if any server clock was skewed, because the server's clock determines when a pause ends.
     """
-    findings: list[str] = []
+    findings: list[Finding] = []
     pauses = {} if evidence.had_wrong_clocks() else pauses_of(evidence)
     sent = sent_after(evidence) if pauses else {}
     for delivered in evidence.delivered:
         earliest = sent.get((delivered.consumer, delivered.consumer_seq), 0)
         for begin, end in pauses.get(delivered.consumer, []):
             if earliest > begin and delivered.at < end:
-                findings.append(
-                    f"{delivered.consumer} was paused at {seconds(begin)}, but delivered {delivered.value} at "
-                    f"{seconds(delivered.at)}"
-                )
+                request = f"pause of {delivered.consumer} (confirmed at {seconds(begin)})"
+                actual = f"{delivered.client} received {_label(delivered)}"
+                findings.append(violation(delivered.at, request, expected="no delivery", actual=actual))
     return conclude("C9", C9, findings, examined=sum(map(len, pauses.values())))
 
 
-def _too_many_pending(evidence: Evidence, consumer: str, limits: ConsumerTerms) -> list[str]:
+def _too_many_pending(evidence: Evidence, consumer: str, limits: ConsumerTerms) -> list[Finding]:
     """Return a violation for the first time that clients held more than ``max_ack_pending`` unacknowledged messages.
 
     The checker may undercount pending acks, because a message that a client has acknowledged may still be pending on
@@ -98,21 +101,18 @@ def _too_many_pending(evidence: Evidence, consumer: str, limits: ConsumerTerms) 
     for at, change, seq in sorted(changes):
         pending += change
         if pending > limits.max_ack_pending:
-            return [
-                (
-                    f"{consumer} exceeded its max_ack_pending of {limits.max_ack_pending} by delivering sequence "
-                    f"{seq} at {seconds(at)}"
-                )
-            ]
+            request = f"delivery of sequence {seq} from {consumer}"
+            expected = f"the consumer to stop at its max_ack_pending of {limits.max_ack_pending}"
+            return [violation(at, request, expected=expected, actual=f"clients held {pending} unacknowledged messages")]
     return []
 
 
-def _beyond_pulls(evidence: Evidence, pulls: list[Pulled]) -> list[str]:
+def _beyond_pulls(evidence: Evidence, pulls: list[Pulled]) -> list[Finding]:
     """Return a violation for each delivery that exceeded its pull's batch size or arrived after the pull ended.
 
     If a deposed leader ends a pull with a leadership change status, the new leader may still serve that pull.
     """
-    findings: list[str] = []
+    findings: list[Finding] = []
     asked = {(pull.client, pull.pull): pull for pull in pulls}
     ends = {(end.client, end.pull): end for end in evidence.of(PullEnded)}
     counts: dict[tuple[str, int], int] = {}
@@ -123,18 +123,17 @@ def _beyond_pulls(evidence: Evidence, pulls: list[Pulled]) -> list[str]:
             continue
         counts[key] = counts.get(key, 0) + 1
         if counts[key] == pull.batch + 1:
-            findings.append(
-                f"pull {key[1]} of {key[0]} requested {counted(pull.batch, 'message')}, but also received "
-                f"{_label(delivered)}"
-            )
+            expected, actual = f"at most {counted(pull.batch, 'message')}", f"it also received {_label(delivered)}"
+            findings.append(violation(delivered.at, pull_request(pull), expected=expected, actual=actual))
         end = ends.get(key)
         if end is not None and delivered.at > end.at and not _speaks_for_itself(evidence, pull, end):
-            over = f"ended at {seconds(end.at)} ({end.reason})"
-            findings.append(f"pull {key[1]} of {key[0]} {over}, but then received {_label(delivered)}")
+            expected = f"no message after the request ended at {seconds(end.at)} ({end.reason})"
+            actual = f"it received {_label(delivered)}"
+            findings.append(violation(delivered.at, pull_request(pull), expected=expected, actual=actual))
     return findings
 
 
-def _uncounted(evidence: Evidence, pulls: list[Pulled]) -> list[str]:
+def _uncounted(evidence: Evidence, pulls: list[Pulled]) -> list[Finding]:
     """Return a violation for each consumer info response that reports too few waiting pull requests.
 
     Only pull requests sent after the deadline for electing leaders are counted. A pull request must also have been open
@@ -151,14 +150,11 @@ def _uncounted(evidence: Evidence, pulls: list[Pulled]) -> list[str]:
         end = over.get((pull.client, pull.pull))
         if pull.at >= acked and end is not None:
             waits.setdefault(pull.consumer, []).append((pull.at + slack, end - slack))
-    findings: list[str] = []
+    findings: list[Finding] = []
     for floor in evidence.floors if waits else []:
         least = sum(begin < floor.at < end for begin, end in waits.get(floor.consumer, []))
         if floor.waiting < least:
-            where = f"{floor.server} reported at {seconds(floor.at)}"
-            findings.append(
-                f"{where} that {floor.consumer} had {floor.waiting} waiting pulls; expected at least {least}"
-            )
+            findings.append(_wrong_count(floor, f"at least {counted(least, 'waiting pull')}", floor.waiting))
     return findings
 
 
@@ -194,4 +190,9 @@ def pauses_of(evidence: Evidence) -> dict[str, list[tuple[Nanos, Nanos]]]:
 
 
 def _label(delivered: Delivered) -> str:
-    return f"{delivered.value} at {seconds(delivered.at)}"
+    return f"{delivered.value} (sequence {delivered.seq})"
+
+
+def _wrong_count(floor: FloorSeen, expected: str, count: int) -> Finding:
+    request = f"info request for consumer {floor.consumer}"
+    return violation(floor.at, request, expected=expected, actual=reported_by(floor, count))

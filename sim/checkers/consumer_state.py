@@ -11,10 +11,10 @@ from typing import Final, NamedTuple, final
 
 from refjs.types.units import Nanos, Seq
 from sim.checkers.delivery_order import by_consumer, sent_after
-from sim.checkers.evidence import Evidence
+from sim.checkers.evidence import Evidence, info_request, reported_by
 from sim.checkers.expectations import Removals
 from sim.checkers.leadership import led_by_two
-from sim.checkers.verdict import Verdict, conclude, seconds
+from sim.checkers.verdict import Finding, Verdict, conclude, violation
 from sim.histories.records import Acked, Action, ConsumerInfoSeen, ConsumerTerms, Delivered
 from sim.world.world import NEVER
 
@@ -30,7 +30,7 @@ always checked.
 
 def deliveries_accounted_for(evidence: Evidence) -> Verdict:
     """C12: check the pending ack count, ack floor and last delivered sequence that servers report for a consumer."""
-    findings: list[str] = []
+    findings: list[Finding] = []
     examined = 0
     info: dict[str, list[ConsumerInfoSeen]] = {}
     for each in evidence.of(ConsumerInfoSeen):
@@ -45,8 +45,10 @@ def deliveries_accounted_for(evidence: Evidence) -> Verdict:
         for each in counted[:: -max(1, len(counted) // LOOKS)]:
             if not led_by_two(evidence, known.stream, each.since, each.at):
                 examined += 1
-                who = f"{each.server} reported to {each.client} at {seconds(each.at)} that {consumer} had"
-                findings += [f"{who} {problem}" for problem in known.problems(each)]
+                findings += [
+                    violation(each.at, info_request(each), expected=expected, actual=reported_by(each, actual))
+                    for expected, actual in known.problems(each)
+                ]
     return conclude("C12", C12, findings, examined=examined)
 
 
@@ -89,27 +91,27 @@ class _Known:
         An ack advances the ack floor only if the message is still pending.
         """
 
-    def problems(self, info: ConsumerInfoSeen) -> list[str]:
-        """Return the differences between a consumer info response and the clients' observations."""
+    def problems(self, info: ConsumerInfoSeen) -> list[tuple[str, int]]:
+        """Return the expected and the reported value of each field that contradicts the clients' observations."""
         seen = [each for each in self._deliveries if each.consumer_seq <= info.consumer_seq]
         lost = info.consumer_seq - len(seen)
         waiting = self._waiting(seen, lost, info)
-        findings: list[str] = []
+        findings: list[tuple[str, int]] = []
         if not waiting.least <= info.unanswered <= waiting.most:
             least = "" if waiting.least == waiting.most else f"{waiting.least} to "
-            findings.append(f"num_ack_pending {info.unanswered}; expected {least}{waiting.most}")
+            findings.append((f"num_ack_pending {least}{waiting.most}", info.unanswered))
         if info.redelivered > waiting.again + lost:
-            findings.append(f"num_redelivered {info.redelivered}; expected at most {waiting.again + lost}")
+            findings.append((f"num_redelivered of at most {waiting.again + lost}", info.redelivered))
         if lost or not seen:
             return findings
         last = max(each.seq for each in seen)
         if info.delivered != last and not self._removals.any:
-            findings.append(f"last delivered sequence {info.delivered}; expected {last}")
+            findings.append((f"last delivered sequence {last}", info.delivered))
         open_from = min((each.seq for each in seen if self._in_time.get(each.seq, NEVER) >= info.since), default=NEVER)
         # Sequences that the consumer skips do not advance the ack floor.
         lowest = max((each.seq for each in seen if each.seq < open_from), default=0)
         if info.floor < lowest:
-            findings.append(f"ack floor {info.floor}, although all acks up to sequence {lowest} were confirmed")
+            findings.append((f"an ack floor of at least {lowest} because all acks up to it were confirmed", info.floor))
         return findings
 
     def _waiting(self, seen: list[Delivered], lost: int, info: ConsumerInfoSeen) -> _Waiting:

@@ -10,9 +10,9 @@ from bisect import bisect_left, bisect_right
 from typing import Final
 
 from refjs.types.units import Nanos, Seq
-from sim.checkers.evidence import Evidence, Publish, Request
+from sim.checkers.evidence import Evidence, Publish, Request, delivery_of
 from sim.checkers.expectations import Interest, Removals
-from sim.checkers.verdict import Verdict, conclude, seconds
+from sim.checkers.verdict import Finding, Verdict, conclude, seconds, violation
 from sim.histories.records import Acked, Action, Delivered, Outcome
 from sim.world.world import NEVER
 
@@ -28,7 +28,7 @@ def in_stream_order(evidence: Evidence) -> Verdict:
     If two first deliveries have adjacent consumer sequences, the consumer must not have skipped a message between them.
     A skipped message counts only if it matches the consumer's filter and is still stored at the end of the run.
     """
-    findings: list[str] = []
+    findings: list[Finding] = []
     examined = 0
     terms = evidence.consumer_terms()
     for consumer, deliveries in by_consumer(evidence).items():
@@ -39,13 +39,10 @@ def in_stream_order(evidence: Evidence) -> Verdict:
             if delivered.delivery == 1:
                 examined += 1
                 if highest is not None and delivered.seq < highest.seq:
-                    findings.append(f"{consumer} delivered {_describe(delivered)} after {_describe(highest)}")
+                    findings.append(_out_of_order(delivered, highest))
                     continue
                 if highest is not None and 0 < highest.consumer_seq == delivered.consumer_seq - 1:
-                    skipped = _between(there, highest, delivered)
-                    findings += [
-                        f"{consumer} delivered {_describe(delivered)} but skipped sequence {seq}" for seq in skipped[:1]
-                    ]
+                    findings += [_skipped(delivered, seq) for seq in _between(there, highest, delivered)[:1]]
                 highest = delivered
     return conclude("C1", C1, findings, examined=examined)
 
@@ -56,9 +53,9 @@ def counted_exactly(evidence: Evidence) -> Verdict:
     A delivery that is lost in transit leaves a gap in the consumer sequences that clients see. A message's delivery
     count may skip values, but no more values than the number of consumer sequences that clients missed.
     """
-    findings: list[str] = []
+    findings: list[Finding] = []
     examined = 0
-    for consumer, deliveries in by_consumer(evidence).items():
+    for deliveries in by_consumer(evidence).values():
         previous = 0
         unseen = 0
         last: dict[Seq, tuple[Delivered, int]] = {}
@@ -68,20 +65,23 @@ def counted_exactly(evidence: Evidence) -> Verdict:
             examined += 1
             unseen += max(0, delivered.consumer_seq - previous - 1)
             if delivered.consumer_seq == previous:
-                findings.append(f"{consumer} reused consumer sequence {previous} for {_describe(delivered)}")
+                findings.append(_wrong(delivered, f"a consumer sequence above {previous}", f"{previous} was reused"))
             previous = delivered.consumer_seq
             earlier, missed = last.get(delivered.seq, (None, 0))
             last[delivered.seq] = delivered, unseen
             skipped = delivered.delivery - (earlier.delivery if earlier else 0) - 1
             if not 0 <= skipped <= unseen - missed:
                 before = f"after {_describe(earlier)}" if earlier else "with no earlier delivery"
-                findings.append(f"{consumer} reported a wrong delivery count for {_describe(delivered)} {before}")
+                least = delivered.delivery - skipped
+                most = f" to {least + unseen - missed}" if unseen > missed else ""
+                actual = f"the delivery count was {delivered.delivery}"
+                findings.append(_wrong(delivered, f"delivery count {least}{most} {before}", actual))
     return conclude("C2", C2, findings, examined=examined)
 
 
 def exact_order(evidence: Evidence) -> Verdict:
     """C7: check that an ordered consumer receives each stored message exactly once and in order, from its start."""
-    findings: list[str] = []
+    findings: list[Finding] = []
     examined = 0
     terms = evidence.consumer_terms()
     for consumer, deliveries in by_consumer(evidence).items():
@@ -92,14 +92,10 @@ def exact_order(evidence: Evidence) -> Verdict:
         for delivered in sorted(deliveries, key=_at):
             examined += 1
             if before is not None and delivered.seq <= before.seq:
-                findings.append(f"{consumer} received {_describe(delivered)} after {_describe(before)}")
+                findings.append(_out_of_order(delivered, before))
                 continue
             if before is not None:
-                skipped = _between(there, before, delivered)
-                if skipped:
-                    findings.append(
-                        f"{consumer} received {_describe(delivered)} but never received sequence {skipped[0]}"
-                    )
+                findings += [_skipped(delivered, seq) for seq in _between(there, before, delivered)[:1]]
             before = delivered
     return conclude("C7", C7, findings, examined=examined)
 
@@ -109,7 +105,7 @@ def start_as_asked(evidence: Evidence) -> Verdict:
 
     A message published while the consumer was being created may be either included or excluded.
     """
-    findings: list[str] = []
+    findings: list[Finding] = []
     examined = 0
     created = {r.record.target: r for r in reversed(evidence.asked(Action.CREATE_CONSUMER))}
     for consumer, deliveries in by_consumer(evidence).items():
@@ -127,10 +123,8 @@ def start_as_asked(evidence: Evidence) -> Verdict:
         if not lowest <= first.seq <= highest:
             policy = interest.terms.deliver_policy
             expected = f"at least {lowest}" if first.seq < lowest else f"at most {highest}"
-            findings.append(
-                f"{consumer} (deliver policy {policy}) started with {_describe(first)}; expected a sequence of "
-                f"{expected}"
-            )
+            start = f"deliver policy {policy} to start at a sequence of {expected}"
+            findings.append(_wrong(first, start, f"the consumer started with sequence {first.seq}"))
     return conclude("C8", C8, findings, examined=examined)
 
 
@@ -204,6 +198,18 @@ def _range(
             return start, min((p.seq for p in matching if p.seq >= start and p.seq in kept), default=NEVER)
         case _:
             return 0, min((p.seq for p in matching if p.seq in kept), default=NEVER)
+
+
+def _wrong(delivered: Delivered, expected: str, actual: str) -> Finding:
+    return violation(delivered.at, delivery_of(delivered), expected=expected, actual=actual)
+
+
+def _out_of_order(delivered: Delivered, before: Delivered) -> Finding:
+    return _wrong(delivered, f"a higher sequence after {_describe(before)}", f"sequence {delivered.seq} arrived")
+
+
+def _skipped(delivered: Delivered, seq: Seq) -> Finding:
+    return _wrong(delivered, f"the stored sequence {seq} first", f"the consumer had skipped sequence {seq}")
 
 
 def _describe(delivered: Delivered) -> str:

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping
 from itertools import zip_longest
 from typing import Final
 
-from sim.checkers.verdict import Verdict, conclude
+from sim.checkers.verdict import Finding, Verdict, conclude, violation
 from sim.histories.history import History
 
 D1: Final = "the same seed produces the same history"
@@ -14,10 +14,12 @@ D1: Final = "the same seed produces the same history"
 
 def one_history(first: History, second: History) -> Verdict:
     """D1: check that two runs with the same seed have the same records, and report the first difference."""
-    findings: list[str] = []
+    findings: list[Finding] = []
     for number, (one, other) in enumerate(zip_longest(first.lines(), second.lines(), fillvalue=b"nothing"), start=1):
         if one != other:
-            findings = [f"the runs diverge at record {number}: {one.decode()} and {other.decode()}"]
+            request, actual = f"record {number} of the second run", f"the run recorded {other.decode()}"
+            times = [getattr(record, "at", 0) for record in second.records[:number]]
+            findings = [violation(max(times, default=0), request, expected=one.decode(), actual=actual)]
             break
     return conclude("D1", D1, findings, examined=len(first.records))
 

@@ -105,8 +105,12 @@ class Publish:  # A dataclass would be slower, because mypyc does not compile a 
         return self.message_id or self.value
 
     def __str__(self) -> str:
-        reports = f" as {self.seq}{', duplicate' if self.duplicate else ''}" if self.outcome is Outcome.OK else ""
-        return f"{self.value} of {self.client} ({self.outcome}{reports}, {_span(self.invoked, self.completed)})"
+        if self.outcome is Outcome.OK:
+            result = f"acknowledged as {'a duplicate of ' if self.duplicate else ''}sequence {self.seq}"
+        else:
+            result = _result(self.outcome, self.error)
+        subject = f" on {self.subject}" if self.subject else ""
+        return f"publish {self.value}{subject} by {self.client} ({result}, {_span(self.invoked, self.completed)})"
 
 
 @final
@@ -126,8 +130,9 @@ class Read:
         return self.record.at
 
     def __str__(self) -> str:
-        found = f"{self.value} at {self.seq}" if self.seq else "nothing"
-        return f"a read by {self.record.client} that found {found} ({_span(self.invoked, self.completed)})"
+        record = self.record
+        wanted = f"the last message on {record.subject}" if record.subject else f"sequence {record.seq}"
+        return f"read of {wanted} in {record.stream} by {record.client} ({_span(self.invoked, self.completed)})"
 
 
 @final
@@ -147,9 +152,11 @@ class Request:
         return self.record.at
 
     def __str__(self) -> str:
-        reports = f"{self.outcome}: {self.error}" if self.error else str(self.outcome)
-        asked = f"{self.record.action} {self.record.target} by {self.record.client}"
-        return f"{asked} ({reports}, {_span(self.invoked, self.completed)})"
+        record = self.record
+        options = {"sequence": record.seq, "filter": record.subject, "keep": record.keep, "server": record.server}
+        given = ", ".join([f"{name} {value}" for name, value in options.items() if value])
+        asked = f"{record.action} {record.target}{f' with {given}' if given else ''} by {record.client}"
+        return f"{asked} ({_result(self.outcome, self.error)}, {_span(self.invoked, self.completed)})"
 
 
 @final
@@ -247,7 +254,11 @@ class Evidence:
 
     def had_wrong_clocks(self) -> bool:
         """Return whether any server's clock jumped or drifted, which makes recorded times unreliable."""
-        return any(mark.detail.startswith("clock") for mark in self.marks)
+        return bool(self.clock_faults())
+
+    def clock_faults(self) -> list[Marked]:
+        """Return the records of the faults that made a clock jump or drift, and of the ends of these faults."""
+        return [mark for mark in self.marks if mark.detail.startswith("clock")]
 
     def sent_one_way(self, stream: str) -> list[Publish]:
         """Return the publishes to a stream, except those that two different leaders may both have accepted."""
@@ -427,5 +438,32 @@ def _complete_publish(publish: Publish, end: Completed) -> None:
         publish.completed = end.at
 
 
+def _result(outcome: Outcome, error: str) -> str:
+    word = "succeeded" if outcome is Outcome.OK else "failed" if outcome is Outcome.FAIL else "outcome unknown"
+    return f"{word}: {error}" if error else word
+
+
 def _span(invoked: Nanos, completed: Nanos) -> str:
-    return f"from {seconds(invoked)}" + (f" to {seconds(completed)}" if completed < NEVER else "")
+    return f"{seconds(invoked)} to {seconds(completed)}" if completed < NEVER else f"sent at {seconds(invoked)}"
+
+
+def delivery_of(delivered: Delivered) -> str:
+    """Name a delivery in the text of a violation."""
+    message = f"{delivered.value} (sequence {delivered.seq})"
+    return f"delivery of {message} from {delivered.consumer} to {delivered.client}"
+
+
+def pull_request(pull: Pulled) -> str:
+    """Name a pull request in the text of a violation."""
+    return f"pull request {pull.pull} to {pull.consumer} by {pull.client} (sent at {seconds(pull.at)})"
+
+
+def info_request(info: StreamInfoSeen | ConsumerInfoSeen) -> str:
+    """Name a stream info or consumer info request in the text of a violation."""
+    target = f"stream {info.stream}" if isinstance(info, StreamInfoSeen) else f"consumer {info.consumer}"
+    return f"info request for {target} by {info.client} (sent at {seconds(info.since)})"
+
+
+def reported_by(info: StreamInfoSeen | ConsumerInfoSeen | FloorSeen, value: object) -> str:
+    """Return the clause that says which server reported ``value``."""
+    return f"{info.server or 'a server'} reported {value}"

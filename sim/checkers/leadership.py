@@ -9,8 +9,8 @@ from typing import Final
 
 from refjs.cluster.logs import META
 from refjs.types.units import Nanos
-from sim.checkers.evidence import Evidence, Publish
-from sim.checkers.verdict import Kind, Verdict, conclude, seconds
+from sim.checkers.evidence import Evidence, Publish, pull_request
+from sim.checkers.verdict import Finding, Kind, Verdict, conclude, seconds, violation
 from sim.histories.records import CONNECTION_BROKE, Action, Elected, Mark, Marked, Outcome, Pulled, PullEnded
 from sim.wording import counted
 from sim.world.world import NEVER
@@ -25,20 +25,20 @@ ENDS_LEAD: Final = frozenset({Mark.DEPOSED, Mark.KILLED, Mark.POWER_FAILED})
 
 def one_leader_a_term(evidence: Evidence) -> Verdict:
     """R1: check that each group has at most one leader per term, and that every leader had a quorum of votes."""
-    findings: list[str] = []
+    findings: list[Finding] = []
     leaders: dict[tuple[str, int], Marked] = {}
     led = [mark for mark in evidence.marks if mark.mark is Mark.LED]
     for mark in led:
         first = leaders.setdefault((mark.group, mark.term), mark)
         if first.server != mark.server:
-            findings.append(
-                f"{first.server} (from {seconds(first.at)}) and {mark.server} (from {seconds(mark.at)}) "
-                f"both led {mark.group} in term {mark.term}"
-            )
+            request = f"election in {mark.group} for term {mark.term}"
+            expected = f"only {first.server} (leader from {seconds(first.at)}) to win"
+            findings.append(violation(mark.at, request, expected=expected, actual=f"{mark.server} became leader too"))
     for won in evidence.of(Elected):
         if won.lacks:
-            where = f"{won.group} in term {won.term} at {seconds(won.at)}"
-            findings.append(f"{won.server} became leader of {where}, {counted(won.lacks, 'vote')} short of a quorum")
+            request = f"election in {won.group} for term {won.term}"
+            actual = f"{won.server} became leader {counted(won.lacks, 'vote')} short of a quorum"
+            findings.append(violation(won.at, request, expected="a quorum of votes for the winner", actual=actual))
     return conclude("R1", R1, findings, examined=len(led))
 
 
@@ -57,16 +57,22 @@ def leader_in_time(evidence: Evidence) -> Verdict:
         return conclude(
             "L1",
             L1,
-            ["the run ended before the time limit for electing a leader had elapsed"],
+            [_leaderless(evidence, evidence.ended_at, "the run ended before the time limit had elapsed")],
             examined=0,
             kind=Kind.LIVENESS,
         )
-    findings, groups = [] if has_led else ["no group ever had a leader"], _needed(evidence)
+    findings = [] if has_led else [_leaderless(evidence, evidence.ended_at, "no group had ever had a leader")]
+    groups = _needed(evidence)
     for group in groups:
         limit = leader_due(evidence, group)
         if limit <= evidence.ended_at and not _leaders_at(evidence.marks, limit).get(group):
-            findings.append(f"{group} has no leader at {seconds(limit)}, the deadline for electing one")
+            findings.append(_leaderless(evidence, limit, f"{group} had no leader"))
     return conclude("L1", L1, findings, examined=len(groups), kind=Kind.LIVENESS)
+
+
+def _leaderless(evidence: Evidence, at: Nanos, actual: str) -> Finding:
+    request = f"elections after the faults were healed at {seconds(evidence.quiet_at or 0)}"
+    return violation(at, request, expected=f"a leader within {seconds(evidence.bounds.leader_ns)}", actual=actual)
 
 
 def _needed(evidence: Evidence) -> list[str]:
@@ -96,19 +102,22 @@ def answered_after_heal(evidence: Evidence) -> Verdict:
     there = [each for each in evidence.publishes if not evidence.may_be_gone(each) and not _may_refuse(evidence, each)]
     asked = [publish for stream in there for publish in evidence.publishes[stream]]
     late = [publish for publish in asked if publish.invoked >= since and not _met_an_end(evidence, publish)]
-    findings = [
-        f"{publish} was not acknowledged after the cluster should have recovered"
-        for publish in late
-        if not _is_answered(publish)
-    ]
     waiting = _still_waiting(evidence, asked, since) + _given_up(evidence, asked, since)
-    findings += [f"{publish} was sent before the cluster recovered and never got a response" for publish in waiting]
+    findings = [_unacknowledged(evidence, publish, since) for publish in late + waiting if not _is_answered(publish)]
     pulls = [] if evidence.had_wrong_clocks() else [each for each in evidence.of(Pulled) if each.at >= since]
     findings += _unanswered_pulls(evidence, pulls) + _silent(evidence, since)
     return conclude("L3", L3, findings, examined=len(late) + len(waiting) + len(pulls), kind=Kind.LIVENESS)
 
 
-def _unanswered_pulls(evidence: Evidence, pulls: list[Pulled]) -> list[str]:
+def _unacknowledged(evidence: Evidence, publish: Publish, since: Nanos) -> Finding:
+    expected = f"an acknowledgement because the cluster should have recovered by {seconds(since)}"
+    if publish.ended == NEVER:
+        return violation(evidence.ended_at, publish, expected=expected, actual="the run ended without a response")
+    actual = "the publish failed" if publish.outcome is Outcome.FAIL else "the client gave up without a response"
+    return violation(publish.ended, publish, expected=expected, actual=actual)
+
+
+def _unanswered_pulls(evidence: Evidence, pulls: list[Pulled]) -> list[Finding]:
     """Return a violation for each pull request that got neither a full batch nor a final status in time."""
     timeout = evidence.bounds.pull_ns
     if not timeout:
@@ -120,9 +129,12 @@ def _unanswered_pulls(evidence: Evidence, pulls: list[Pulled]) -> list[str]:
     for pull in pulls:
         asked.setdefault(pull.client, []).append(pull)
     return [
-        f"pull {pull.pull} of {pull.client} from {pull.consumer} at {seconds(pull.at)} never got a final status "
-        "and received only "
-        f"{got[pull.client, pull.pull]} of {counted(pull.batch, 'message')}"
+        violation(
+            following.at,
+            pull_request(pull),
+            expected=f"{counted(pull.batch, 'message')} or a final status",
+            actual=f"the client gave up with {counted(got[pull.client, pull.pull], 'message')} and no status",
+        )
         for each in asked.values()
         for pull, following in pairwise(each)
         if (pull.client, pull.pull) not in over and got[pull.client, pull.pull] < pull.batch
@@ -153,7 +165,7 @@ def _met_an_end(evidence: Evidence, publish: Publish) -> bool:
     return any(since <= at <= publish.ended for at in ends)
 
 
-def _silent(evidence: Evidence, since: Nanos) -> list[str]:
+def _silent(evidence: Evidence, since: Nanos) -> list[Finding]:
     """Return a violation for each long period in which a client's consumer info requests got no response.
 
     A consumer info response must arrive promptly if no fault occurs. After a fault, the servers get more time to
@@ -172,7 +184,7 @@ def _silent(evidence: Evidence, since: Nanos) -> list[str]:
             reports[floor.consumer].append(floor.at)
     ends = _ends(evidence)
     disturbed = [mark.at for mark in evidence.marks if mark.mark is not Mark.LED or mark.term > 1]
-    findings: list[str] = []
+    findings: list[Finding] = []
     for consumer, times in reports.items():
         if evidence.may_be_gone(consumer):
             continue
@@ -181,9 +193,9 @@ def _silent(evidence: Evidence, since: Nanos) -> list[str]:
             is_fault_free = bisect_left(disturbed, last) == bisect_right(disturbed, soon)
             led = max([since, *(end + evidence.bounds.leader_ns for end in ends if end <= following)])
             if following > (soon if is_fault_free else max(last, led) + 2 * pause + evidence.bounds.answer_ns):
-                findings.append(
-                    f"info requests for {consumer} got no response from {seconds(last)} to {seconds(following)}"
-                )
+                request, expected = f"info requests for consumer {consumer}", f"a response every {seconds(pause)}"
+                actual = f"there had been no response since {seconds(last)}"
+                findings.append(violation(following, request, expected=expected, actual=actual))
     return findings
 
 
@@ -226,8 +238,12 @@ def elections_end(evidence: Evidence) -> Verdict:
     due = {mark.group: leader_due(evidence, mark.group) for mark in after}
     late = [mark for mark in after if mark.at >= due[mark.group]]
     findings = [
-        f"{m.server} became leader of {m.group} in term {m.term} at {seconds(m.at)}, after elections should have "
-        "stopped"
+        violation(
+            m.at,
+            f"election in {m.group} for term {m.term}",
+            expected=f"elections to have stopped by {seconds(due[m.group])}",
+            actual=f"{m.server} became leader",
+        )
         for m in late
     ]
     examined = sum(mark.mark is Mark.LED for mark in evidence.marks)

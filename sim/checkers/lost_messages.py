@@ -9,6 +9,7 @@ that lacks a message has diverged even if other replicas still hold the message.
 from __future__ import annotations
 
 from collections import Counter
+from itertools import zip_longest
 from typing import Final
 
 from refjs.types.units import Seq
@@ -16,10 +17,11 @@ from sim.checkers.evidence import Evidence, Publish
 from sim.checkers.expectations import Removals, Test
 from sim.checkers.leadership import had_time_to_recover
 from sim.checkers.uptimes import up_at_the_end
-from sim.checkers.verdict import Kind, Verdict, conclude, seconds
+from sim.checkers.verdict import Finding, Kind, Verdict, conclude, seconds, violation
 from sim.histories.records import Action, Listed, Mark, Marked, Observed, Outcome, Position, VectorPlayed
 from sim.wording import counted
 
+_DIGEST_SHOWN: Final = 16
 ELSEWHERE: Final = "it was published to"
 """The phrase that a P4 violation contains if the stored message belongs to another stream."""
 P3: Final = "no acknowledged publish is lost or altered, on any server"
@@ -38,7 +40,7 @@ def nothing_lost(evidence: Evidence) -> Verdict:
     and interest streams, in which consumer acks remove messages. The check for lost messages is skipped if the history
     records neither the servers' messages nor the servers' stream lists.
     """
-    findings: list[str] = []
+    findings: list[Finding] = []
     examined = 0
     if not evidence.observed and not evidence.of(Listed):
         return conclude("P3", P3, findings, examined=examined)
@@ -51,7 +53,8 @@ def nothing_lost(evidence: Evidence) -> Verdict:
         nodes = evidence.observed.get(stream, [])
         subjects = {publish.value: publish.subject for publish in acked} if removals.any else {}
         if acked and not nodes:
-            findings.append(f"no server holds the stream {stream}, although {_were(acked)} acknowledged")
+            actual = f"no server holds the stream {stream}, although {_were(acked)} acknowledged"
+            findings.append(violation(evidence.ended_at, acked[0], expected="the message to be stored", actual=actual))
         last_seq = {node.server: node.last_seq for node in nodes}
         lost_on = {
             node.server: _missing(
@@ -59,7 +62,10 @@ def nothing_lost(evidence: Evidence) -> Verdict:
             )
             for node in nodes
         }
-        findings += _losses(acked, lost_on, last_seq)
+        findings += [
+            violation(nodes[0].at, first, expected=f"every replica of {stream} to hold the message", actual=actual)
+            for first, actual in _losses(acked, lost_on, last_seq)
+        ]
     return conclude("P3", P3, findings, examined=examined)
 
 
@@ -69,7 +75,7 @@ def no_phantoms(evidence: Evidence) -> Verdict:
     A publish that was never acknowledged but is stored is counted as "recovered", not as a violation. The checker
     ignores messages that a conformance vector published, because the vector checks its own messages.
     """
-    findings: list[str] = []
+    findings: list[Finding] = []
     examined = 0
     recovered: set[str] = set()
     reported = evidence.publishes.keys() | {request.record.target for request in evidence.asked(Action.CREATE_STREAM)}
@@ -86,22 +92,32 @@ def no_phantoms(evidence: Evidence) -> Verdict:
             recovered |= held & unacked
             if not held <= attempted:
                 findings += [
-                    f"{node.server} holds {value!r} as sequence {seq} of {stream}: {_origin(evidence, stream, value)}"
-                    for seq, value in node.messages
-                    if value not in attempted
+                    _phantom(evidence, node, seq, value) for seq, value in node.messages if value not in attempted
                 ]
             if len(held) < len(node.messages):
                 findings += _held_too_often(node, publishes, evidence.sent_one_way(stream))
     return conclude("P4", P4, findings, examined=examined, note=_describe_unacked(recovered))
 
 
-def _origin(evidence: Evidence, stream: str, value: str) -> str:
-    """Describe the origin of a value that a stream should not hold."""
-    others = [name for name, all_of in evidence.publishes.items() if any(each.value == value for each in all_of)]
-    return next((f"{ELSEWHERE} {name}" for name in others if name != stream), "no client published it successfully")
+def _phantom(evidence: Evidence, node: Observed, seq: Seq, value: str) -> Finding:
+    """Return a violation for a value that a stream should not hold, with the publish that the value came from."""
+    sent = {name: each for name, all_of in evidence.publishes.items() for each in all_of if each.value == value}
+    origin = next(
+        (f"{ELSEWHERE} {name}" for name in sent if name != node.stream), "no client published it successfully"
+    )
+    return violation(
+        node.at,
+        next(iter(sent.values()), _contents(node)),
+        expected=f"no message {value!r} in {node.stream} because {origin}",
+        actual=f"{node.server} held it as sequence {seq}",
+    )
 
 
-def _held_too_often(node: Observed, publishes: list[Publish], one_way: list[Publish]) -> list[str]:
+def _contents(node: Observed) -> str:
+    return f"final read of {node.stream} on {node.server}"
+
+
+def _held_too_often(node: Observed, publishes: list[Publish], one_way: list[Publish]) -> list[Finding]:
     """Return a violation for each value that a server holds more often than it was sent.
 
     The checker skips a value if two different leaders may have accepted one of its publishes. ``one_way`` lists the
@@ -109,7 +125,12 @@ def _held_too_often(node: Observed, publishes: list[Publish], one_way: list[Publ
     """
     sent, reports = _sent(publishes), _sent(one_way)
     return [
-        f"{node.server} holds {value} {times} times in {node.stream}, and it was sent {counted(sent[value], 'time')}"
+        violation(
+            node.at,
+            next(publish for publish in publishes if publish.value == value),
+            expected=f"at most {counted(sent[value], 'copy')} in {node.stream}, one for each attempt",
+            actual=f"{node.server} held {times} copies",
+        )
         for value, times in Counter([value for _, value in node.messages]).items()
         if 0 < sent[value] == reports[value] < times
     ]
@@ -128,18 +149,20 @@ def _sent(publishes: list[Publish]) -> Counter[str]:
 
 def copied(evidence: Evidence) -> Verdict:
     """P12: check that every replica of a mirror or sourcing stream matches its origin at the end of the run."""
-    findings: list[str] = []
+    findings: list[Finding] = []
     examined = 0
     for name, copy in evidence.copies.items():
         origins = evidence.observed.get(copy.origin, [])
         if not origins:
-            findings.append(f"no server holds {copy.origin}, the origin of {name}")
+            request, expected = f"final read of {copy.origin}", f"the origin of {name} to exist"
+            findings.append(violation(evidence.ended_at, request, expected=expected, actual="no server held it"))
             continue
         origin = max(origins, key=lambda node: node.last_seq)
         for node in evidence.observed.get(name, []):
             examined += len(node.messages)
             found = _copied_otherwise(node, origin, is_mirror=copy.is_mirror)
-            findings += [f"{name} on {node.server} {found}"] if found else []
+            expected = f"the messages of {copy.origin}"
+            findings += [violation(node.at, _contents(node), expected=expected, actual=f"it {found}")] if found else []
     return conclude("P12", P12, findings, examined=examined, kind=Kind.SAFETY)
 
 
@@ -158,7 +181,7 @@ def converged(evidence: Evidence) -> Verdict:
 
     Property L2 checks that all replicas eventually reach the same position.
     """
-    findings: list[str] = []
+    findings: list[Finding] = []
     for nodes in evidence.observed.values():
         first: dict[tuple[Seq, int], Observed] = {}
         for node in nodes:
@@ -172,7 +195,7 @@ def converged(evidence: Evidence) -> Verdict:
 
 def caught_up(evidence: Evidence) -> Verdict:
     """L2: check that all live replicas of a stream have the same last sequence at the end of the run."""
-    findings = [server_last_seq for _, server_last_seq in _lagging_servers(evidence)]
+    findings = [finding for _, finding in _lagging_servers(evidence, "the faults were healed")]
     up = len(up_at_the_end(evidence.servers, evidence.marks))
     examined = up * len(evidence.observed) if up > 1 else 0  # a single server cannot lag
     return conclude("L2", L2, findings, examined=examined, kind=Kind.LIVENESS)
@@ -184,45 +207,43 @@ def recovered(evidence: Evidence) -> Verdict:
     A permanently lost server must be removed from the cluster and from every stream's placement.
     """
     wiped = {mark.server: mark for mark in evidence.marks if mark.mark is Mark.WIPED}
-    findings = [
-        f"{server_last_seq}, after its disk was lost at {seconds(wiped[server].at)}"
-        for server, server_last_seq in _lagging_servers(evidence)
-        if server in wiped
-    ]
+    findings = [finding for mark in wiped.values() for finding in _not_filled(evidence, mark, "lost its disk")]
     gone = {mark.server for mark in evidence.marks if mark.mark is Mark.GONE}
     down = set(wiped) - set(up_at_the_end(evidence.servers, evidence.marks)) - gone
     findings += [
-        f"{server} lost its disk at {seconds(wiped[server].at)} and never restarted" for server in sorted(down)
+        violation(
+            evidence.ended_at,
+            f"restart of {server} after it lost its disk at {seconds(wiped[server].at)}",
+            expected="a running server",
+            actual="the run ended and the server had never restarted",
+        )
+        for server in sorted(down)
     ]
     changes = [
         mark for mark in evidence.marks if mark.mark in (Mark.JOINED, Mark.GONE) and had_time_to_recover(evidence)
     ]
     for mark in changes:
-        findings += _not_replaced(evidence, mark) if mark.mark is Mark.GONE else _not_filled(evidence, mark)
+        findings += _not_replaced(evidence, mark) if mark.mark is Mark.GONE else _not_filled(evidence, mark, "joined")
     return conclude("L5", L5, findings, examined=len(wiped) + len(changes), kind=Kind.LIVENESS)
 
 
-def _not_filled(evidence: Evidence, joined: Marked) -> list[str]:
-    """Return a violation for each stream in which a newly joined server lags."""
-    since = f"after it joined at {seconds(joined.at)}"
-    return [
-        f"{server_last_seq}, {since}"
-        for server, server_last_seq in _lagging_servers(evidence)
-        if server == joined.server
-    ]
+def _not_filled(evidence: Evidence, emptied: Marked, event: str) -> list[Finding]:
+    """Return a violation for each stream in which a server lags after it started with an empty disk."""
+    lagging = _lagging_servers(evidence, f"it {event} at {seconds(emptied.at)}")
+    return [finding for server, finding in lagging if server == emptied.server]
 
 
-def _not_replaced(evidence: Evidence, gone: Marked) -> list[str]:
+def _not_replaced(evidence: Evidence, gone: Marked) -> list[Finding]:
     """Return a violation for each remaining dependency on a permanently lost server.
 
     A stream may stay assigned to a permanently lost server if the stream has no live replica from which to recover.
     """
-    since = f"{gone.server}, which was permanently lost at {seconds(gone.at)}"
+    at, request = evidence.ended_at, f"removal of {gone.server}, which was permanently lost at {seconds(gone.at)}"
     if not any(mark.mark is Mark.REMOVED and mark.server == gone.server for mark in evidence.marks):
-        return [f"the cluster never confirmed the removal of {since}"]
+        return [violation(at, request, expected="a confirmation", actual="the cluster had never confirmed the removal")]
     up = up_at_the_end(evidence.servers, evidence.marks)
     return [
-        f"{stream} is still assigned to {since}"
+        violation(at, request, expected="a replacement", actual=f"{stream} was still assigned to {gone.server}")
         for stream, servers in evidence.placed.items()
         if gone.server in servers and any(server in up for server in servers)
     ]
@@ -236,18 +257,22 @@ def consumers_within_streams(evidence: Evidence) -> Verdict:
     """
     positions = evidence.of(Position)
     findings = [
-        f"{p.consumer} on {p.server} is at sequence {max(p.delivered, p.floor)}, beyond its stream's last sequence "
-        f"{p.last_seq}"
+        violation(
+            p.at,
+            f"final read of consumer {p.consumer} on {p.server}",
+            expected=f"a position no later than the stream's last sequence {p.last_seq}",
+            actual=f"the consumer was at sequence {max(p.delivered, p.floor)}",
+        )
         for p in positions
         if max(p.delivered, p.floor) > max(p.last_seq, p.start - 1)
     ]
     return conclude("R12", R12, findings, examined=len(positions))
 
 
-def _lagging_servers(evidence: Evidence) -> list[tuple[str, str]]:
-    """Return the server name and the violation text for each live replica that lags."""
+def _lagging_servers(evidence: Evidence, after: str) -> list[tuple[str, Finding]]:
+    """Return the server name and the violation for each live replica that lags. ``after`` names the cause."""
     up = up_at_the_end(evidence.servers, evidence.marks)
-    found: list[tuple[str, str]] = []
+    found: list[tuple[str, Finding]] = []
     for stream, nodes in evidence.observed.items():
         furthest = max(nodes, key=lambda node: node.last_seq)
         if furthest.busy:
@@ -258,9 +283,11 @@ def _lagging_servers(evidence: Evidence) -> list[tuple[str, str]]:
         found += [
             (
                 server,
-                (
-                    f"{server} is at sequence {held.get(server, 0)} of {stream}, but {furthest.server} is at "
-                    f"{furthest.last_seq}"
+                violation(
+                    furthest.at,
+                    f"catch-up of {stream} on {server} after {after}",
+                    expected=f"last sequence {furthest.last_seq} as on {furthest.server}",
+                    actual=f"{server} was at sequence {held.get(server, 0)}",
                 ),
             )
             for server in up
@@ -277,13 +304,15 @@ def _missing(acked: list[Publish], held: dict[Seq, str], excused: Test | None) -
     return {value: lost for value, lost in missing.items() if lost.seq in held or not excused(lost)}
 
 
-def _losses(acked: list[Publish], lost_on: dict[str, dict[str, Publish]], last_seq: dict[str, Seq]) -> list[str]:
-    """Return violations for messages lost on all servers and for messages missing from individual servers.
+def _losses(
+    acked: list[Publish], lost_on: dict[str, dict[str, Publish]], last_seq: dict[str, Seq]
+) -> list[tuple[Publish, str]]:
+    """Return the first publish and a description of each group of messages that all or some servers have lost.
 
     A message beyond a server's last sequence does not count as lost, because the server may still catch up. Property L2
     checks that every server catches up.
     """
-    findings: list[str] = []
+    findings: list[tuple[Publish, str]] = []
     missing = list(lost_on.values())
     everywhere = (
         {value: lost for value, lost in missing[0].items() if all(value in m for m in missing)} if missing else {}
@@ -299,11 +328,11 @@ def _losses(acked: list[Publish], lost_on: dict[str, dict[str, Publish]], last_s
             publish for value, publish in lost.items() if value not in everywhere and publish.seq <= server_last_seq
         ]
         if alone:
-            findings.append(f"{server} alone lacks {_counted(alone)}{_first(alone)}")
+            findings.append((alone[0], f"{server} alone lacks {_counted(alone)}"))
     return findings
 
 
-def _losses_by_position(client: str, publishes: list[Publish], lost: dict[str, Publish]) -> list[str]:
+def _losses_by_position(client: str, publishes: list[Publish], lost: dict[str, Publish]) -> list[tuple[Publish, str]]:
     """Return one client's lost messages, grouped as before, between or after the client's surviving messages."""
     found = [index for index, publish in enumerate(publishes) if publish.value not in lost]
     first, last = (found[0], found[-1]) if found else (len(publishes), len(publishes))
@@ -313,19 +342,16 @@ def _losses_by_position(client: str, publishes: list[Publish], lost: dict[str, P
             position = "prefix" if index < first else "postfix" if index > last else "middle"
             positions.setdefault(position, []).append(publish)
     return [
-        f"{_counted(group)} of {client} {'is' if len(group) == 1 else 'are'} lost on every server ({position})"
-        f"{_first(group)}"
+        (
+            group[0],
+            f"{_counted(group)} of {client} {'is' if len(group) == 1 else 'are'} lost on every server ({position})",
+        )
         for position, group in positions.items()
     ]
 
 
 def _counted(acked: list[Publish]) -> str:
     return counted(len(acked), "acknowledged publish")
-
-
-def _first(group: list[Publish]) -> str:
-    """Return a suffix for a violation text that names the first publish in ``group``."""
-    return f": {group[0]}" if len(group) == 1 else f", starting with {group[0]}"
 
 
 def _were(acked: list[Publish]) -> str:
@@ -337,11 +363,16 @@ def _describe_unacked(recovered: set[str]) -> str:
     return f"{counted(len(recovered), 'unacknowledged publish')} stored" if recovered else ""
 
 
-def _difference(one: Observed, other: Observed) -> str:
+def _difference(one: Observed, other: Observed) -> Finding:
     """Describe the first difference between two replicas that have the same last sequence."""
-    for (seq, mine), (_, theirs) in zip(one.messages, other.messages, strict=False):
+    expected = f"state digest {one.digest[:_DIGEST_SHOWN]} as on {one.server}"
+    actual = f"{other.server} held the same messages with the digest {other.digest[:_DIGEST_SHOWN]}"
+    for mine, theirs in zip_longest(one.messages, other.messages):
         if mine != theirs:
-            return (
-                f"{one.server} and {other.server} drift apart at sequence {seq} of {one.stream}: {mine} versus {theirs}"
-            )
-    return f"{one.server} and {other.server} hold the same messages of {one.stream}, but their state digests differ"
+            expected, actual = f"{_message(mine)} as on {one.server}", f"{other.server} held {_message(theirs)}"
+            break
+    return violation(other.at, _contents(other), expected=expected, actual=actual)
+
+
+def _message(message: tuple[Seq, str] | None) -> str:
+    return "no further message" if message is None else f"{message[1]} at sequence {message[0]}"

@@ -6,10 +6,16 @@ from collections.abc import Sequence
 from typing import Final
 
 from refjs.types.units import Nanos
-from sim.checkers.evidence import CREATIONS, DELETIONS, Evidence, Request
+from sim.checkers.evidence import (
+    CREATIONS,
+    DELETIONS,
+    Evidence,
+    Request,
+)
 from sim.checkers.leadership import had_time_to_recover
-from sim.checkers.verdict import Verdict, conclude
+from sim.checkers.verdict import Finding, Verdict, conclude, violation
 from sim.histories.records import Action, Listed, Mark, Outcome, StreamTerms
+from sim.wording import counted
 
 M1: Final = "a stream or consumer whose creation was acknowledged does not disappear"
 M2: Final = "only one of several conflicting create requests succeeds, and identical requests all succeed"
@@ -26,14 +32,14 @@ def nothing_vanishes(evidence: Evidence) -> Verdict:
 
     Every live server must list each stream. A consumer only has to be listed by the servers that hold its stream.
     """
-    findings: list[str] = []
+    findings: list[Finding] = []
     created = {r.record.target: r for r in evidence.asked(*CREATIONS) if r.outcome is Outcome.OK and not _is_view(r)}
     expected = {name: request for name, request in created.items() if not evidence.may_be_gone(name)}
     lists = evidence.of(Listed)
     for listed in lists:
         names = set(listed.names)
         findings += [
-            f"{listed.server} knows nothing of {request}"
+            violation(listed.at, request, expected=f"{name} to exist", actual=f"{listed.server} did not list it")
             for name, request in expected.items()
             if name not in names and _concerns(evidence, listed.server, name)
         ]
@@ -42,7 +48,7 @@ def nothing_vanishes(evidence: Evidence) -> Verdict:
 
 def deletions_persist(evidence: Evidence) -> Verdict:
     """M6: check that a stream or consumer that was deleted and not recreated is not listed at the end of the run."""
-    findings: list[str] = []
+    findings: list[Finding] = []
     deleted = {r.record.target: r for r in evidence.asked(*DELETIONS) if r.outcome is Outcome.OK}
     created = [(request.record.target, request.completed) for request in evidence.asked(*CREATIONS)]
     gone = {
@@ -52,7 +58,11 @@ def deletions_persist(evidence: Evidence) -> Verdict:
     }
     lists = evidence.of(Listed)
     for listed in lists:
-        findings += [f"{listed.server} still lists {name} after {gone[name]}" for name in listed.names if name in gone]
+        findings += [
+            violation(listed.at, gone[name], expected=f"{name} to be gone", actual=f"{listed.server} still listed it")
+            for name in listed.names
+            if name in gone
+        ]
     return conclude("M6", M6, findings, examined=len(gone) * len(lists))
 
 
@@ -62,7 +72,7 @@ def one_creation_wins(evidence: Evidence) -> Verdict:
     A create request must not fail with "name already in use" if it has the same configuration as the request that
     succeeded. The checker skips streams and consumers that were deleted during the run.
     """
-    findings: list[str] = []
+    findings: list[Finding] = []
     gone = _deleted(evidence)
     winners: dict[str, Request] = {}
     requests = [r for r in evidence.requests if r.record.action in CREATIONS and r.record.target not in gone]
@@ -70,20 +80,20 @@ def one_creation_wins(evidence: Evidence) -> Verdict:
         if request.outcome is Outcome.OK:
             winner = winners.setdefault(request.record.target, request)
             if not _equal(winner, request):
-                findings.append(
-                    f"two create requests with different configurations both succeeded: {winner}; {request}"
-                )
+                expected = f"an error because {winner} had a different configuration"
+                findings.append(violation(request.completed, request, expected=expected, actual="both had succeeded"))
     for request in requests:
         refused = request.outcome is Outcome.FAIL and _TAKEN in request.error
         winner = winners.get(request.record.target, request)
         if refused and winner is not request and _equal(winner, request):
-            findings.append(f"{request} was rejected, although it is identical to {winner}")
+            expected = f"success because it is identical to {winner}"
+            findings.append(violation(request.completed, request, expected=expected, actual="it was rejected"))
     return conclude("M2", M2, findings, examined=len(requests))
 
 
 def placed_as_asked(evidence: Evidence) -> Verdict:
     """M3: check that each stream has the requested number of replicas, on distinct servers with the required tags."""
-    findings: list[str] = []
+    findings: list[Finding] = []
     for stream, servers in evidence.placed.items():
         possible = evidence.possible_terms(stream) or [StreamTerms(num_replicas=len(servers))]
         against = [_misplaced(evidence, stream, servers, terms) for terms in possible]
@@ -92,7 +102,7 @@ def placed_as_asked(evidence: Evidence) -> Verdict:
     return conclude("M3", M3, findings, examined=len(evidence.placed))
 
 
-def _not_removed(evidence: Evidence, stream: str, servers: Sequence[str]) -> list[str]:
+def _not_removed(evidence: Evidence, stream: str, servers: Sequence[str]) -> list[Finding]:
     """Return a violation if a stream is still assigned to a server that the stream's last change removed."""
     asked = evidence.asked(Action.REMOVE_PEER, Action.UPDATE_STREAM, Action.MOVE, Action.CANCEL_MOVE)
     changes = [each for each in asked if each.record.target == stream]
@@ -101,7 +111,8 @@ def _not_removed(evidence: Evidence, stream: str, servers: Sequence[str]) -> lis
         return []
     if any(each is not last and each.completed > last.invoked and _may_overtake(each, last) for each in changes):
         return []
-    return [f"{stream} is still assigned to {last.record.server} after {last}"]
+    actual = f"{stream} was still assigned to {last.record.server}"
+    return [violation(evidence.ended_at, last, expected=f"{stream} to leave {last.record.server}", actual=actual)]
 
 
 def _may_overtake(one: Request, other: Request) -> bool:
@@ -131,20 +142,23 @@ def _completed(request: Request) -> Nanos:
     return request.completed
 
 
-def _misplaced(evidence: Evidence, stream: str, servers: Sequence[str], terms: StreamTerms) -> list[str]:
+def _misplaced(evidence: Evidence, stream: str, servers: Sequence[str], terms: StreamTerms) -> list[Finding]:
     """Return the violations in placing a stream with the configuration ``terms`` on ``servers``."""
-    findings: list[str] = []
+    expected: list[str] = []
     is_short = len(servers) < terms.num_replicas and not _may_lack_replicas(evidence, stream)
     if is_short or len(servers) > terms.num_replicas or len(set(servers)) != len(servers):
-        findings.append(f"{stream} is assigned to {', '.join(servers)}; expected {terms.num_replicas} replicas")
-    findings += [f"{stream} is assigned to the unknown server {server}" for server in {*servers} - {*evidence.servers}]
-    findings += [
-        f"{stream} is assigned to {server}, which lacks the required tag {tag}"
+        expected.append(f"{counted(terms.num_replicas, 'replica')} on different servers")
+    expected += [f"no replica on the unknown server {server}" for server in servers if server not in evidence.servers]
+    expected += [
+        f"no replica on {server} because it lacks the required tag {tag}"
         for server in servers
         for tag in terms.tags
         if tag not in evidence.tags.get(server, ())
     ]
-    return findings
+    asked = [each for each in evidence.requests if each.record.target == stream and each.record.stream == terms]
+    request = str(asked[-1]) if asked else f"placement of {stream}"
+    actual = f"{stream} was assigned to {', '.join(servers) or 'no server'}"
+    return [violation(evidence.ended_at, request, expected=each, actual=actual) for each in expected]
 
 
 def _is_view(request: Request) -> bool:

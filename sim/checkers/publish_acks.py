@@ -12,9 +12,9 @@ from operator import attrgetter
 from typing import Final, final
 
 from refjs.types.units import MILLISECOND, SECOND, Nanos, Seq
-from sim.checkers.evidence import Evidence, Publish
+from sim.checkers.evidence import Evidence, Publish, delivery_of
 from sim.checkers.stale_reads import stale_reads
-from sim.checkers.verdict import Verdict, conclude, seconds
+from sim.checkers.verdict import Finding, Verdict, conclude, violation
 from sim.histories.records import Delivered, Observed, Outcome
 from sim.world.world import NEVER
 
@@ -43,7 +43,7 @@ class _Append:  # A dataclass would be slower, because mypyc does not compile a 
 
 def linearizable(evidence: Evidence) -> Verdict:
     """P1: check that the sequence order of the appends is consistent with their real-time order."""
-    findings: list[str] = []
+    findings: list[Finding] = []
     examined = 0
     for stream, publishes in evidence.publishes.items():
         appends = _appends(publishes, evidence.observed.get(stream, []))
@@ -54,7 +54,7 @@ def linearizable(evidence: Evidence) -> Verdict:
 
 def sequences(evidence: Evidence) -> Verdict:
     """P2: check that no sequence refers to two different messages, in any acknowledgement or on any server."""
-    findings: list[str] = []
+    findings: list[Finding] = []
     examined = 0
     delivered: dict[str, list[Delivered]] = {}
     for delivery in evidence.delivered:
@@ -66,17 +66,17 @@ def sequences(evidence: Evidence) -> Verdict:
                 examined += 1
                 first = holder.setdefault(publish.seq, publish.value)
                 if publish.seq < 1:
-                    findings.append(f"{publish} was acknowledged without a sequence number")
+                    findings.append(_misacknowledged(publish, "a sequence number", "the acknowledgement had none"))
                 elif first != publish.value:
-                    findings.append(f"sequence {publish.seq} was given to {first} and again to {publish}")
+                    actual = f"it got sequence {publish.seq}, which was also given to {first}"
+                    findings.append(_misacknowledged(publish, "an unused sequence", actual))
         findings += [
-            f"{read} conflicts with another record, in which sequence {read.seq} is {holder[read.seq]}"
+            _reused(read.completed, read, read.seq, holder, f"the read returned {read.value}")
             for read in evidence.reads.get(stream, [])
             if read.seq and holder.setdefault(read.seq, read.value) != read.value
         ]
         findings += [
-            f"{each.consumer} delivered {each.value} as sequence {each.seq} at {seconds(each.at)}, but that sequence "
-            f"was assigned to {holder[each.seq]}"
+            _reused(each.at, delivery_of(each), each.seq, holder, f"the consumer delivered {each.value}")
             for each in delivered.get(stream, [])
             if holder.setdefault(each.seq, each.value) != each.value
         ]
@@ -87,9 +87,17 @@ def sequences(evidence: Evidence) -> Verdict:
     return conclude("P2", P2, findings, examined=examined, note=note)
 
 
+def _misacknowledged(publish: Publish, expected: str, actual: str) -> Finding:
+    return violation(publish.completed, publish, expected=expected, actual=actual)
+
+
+def _reused(at: Nanos, request: object, seq: Seq, holder: dict[Seq, str], actual: str) -> Finding:
+    return violation(at, request, expected=f"{holder[seq]}, to which sequence {seq} was assigned", actual=actual)
+
+
 def deduplicated(evidence: Evidence) -> Verdict:
     """P6: check that each message ID is stored at most once and is always acknowledged with the same sequence."""
-    findings: list[str] = []
+    findings: list[Finding] = []
     examined = 0
     for stream, publishes in evidence.publishes.items():
         groups, window_ns = _repeated(publishes), _window(evidence, stream)
@@ -100,20 +108,24 @@ def deduplicated(evidence: Evidence) -> Verdict:
         late |= {publish.value for publish in publishes if _tried_for(publish) > window_ns}
         once = {publish.value for publish in publishes if publish.message_id} - late
         for observed in evidence.observed.get(stream, []):
-            findings += _stored_twice(observed, once)
+            findings += _stored_twice(observed, once, publishes)
     return conclude("P6", P6, findings, examined=examined)
 
 
-def _remembered_too_long(evidence: Evidence, stream: str, groups: list[list[Publish]]) -> list[str]:
+def _remembered_too_long(evidence: Evidence, stream: str, groups: list[list[Publish]]) -> list[Finding]:
     """Return a violation for each publish that was treated as a duplicate long after the duplicate window expired."""
     windows = [terms.duplicate_window for terms in evidence.all_terms(stream)]
     if not windows or evidence.had_wrong_clocks():
         return []
-    window, findings = max(windows) + evidence.bounds.clock_ns, list[str]()
+    window, findings = max(windows) + evidence.bounds.clock_ns, list[Finding]()
     for group in groups:
         stored = {p.seq: p for p in group if p.outcome is Outcome.OK and not p.duplicate}
         findings += [
-            f"{publish} was treated as a duplicate of {stored[publish.seq]} after the duplicate window had expired"
+            _misacknowledged(
+                publish,
+                f"a new sequence because the duplicate window of {stored[publish.seq]} had expired",
+                "it was treated as a duplicate",
+            )
             for publish in group
             if publish.duplicate and publish.seq in stored and publish.attempts == 1
             if publish.invoked > stored[publish.seq].completed + window
@@ -165,9 +177,9 @@ def _appends(publishes: list[Publish], observed: list[Observed]) -> list[_Append
     return sorted([*by_key.values(), *again, *late], key=attrgetter("seq"))
 
 
-def _out_of_order(appends: list[_Append]) -> list[str]:
+def _out_of_order(appends: list[_Append]) -> list[Finding]:
     """Return a violation for each append that started after an append with the same or a higher sequence completed."""
-    findings: list[str] = []
+    findings: list[Finding] = []
     ended, later = NEVER, None
     for append in reversed(appends):
         if append.latest < ended:
@@ -177,28 +189,30 @@ def _out_of_order(appends: list[_Append]) -> list[str]:
     return findings[::-1]
 
 
-def _explain(append: _Append, later: _Append) -> str:
+def _explain(append: _Append, later: _Append) -> Finding:
     if append is later or append.earliest == NEVER:
-        return f"{append.publish} was acknowledged as a duplicate before any original could have been stored"
-    return (
-        f"{append.publish} was sent after {later.publish} had been acknowledged at {seconds(later.latest)}, "
-        f"but has the lower sequence: {append.seq} < {later.seq}"
+        expected = "a new sequence because no original could have been stored yet"
+        return _misacknowledged(append.publish, expected, "it was acknowledged as a duplicate")
+    return violation(
+        append.latest if append.latest < NEVER else append.earliest,
+        append.publish,
+        expected=f"a sequence above {later.seq} because it was sent after {later.publish}",
+        actual=f"it got sequence {append.seq}",
     )
 
 
-def _misnumbered(observed: Observed, holder: dict[Seq, str]) -> list[str]:
+def _misnumbered(observed: Observed, holder: dict[Seq, str]) -> list[Finding]:
     """Return violations if a server's log is out of order or conflicts with an acknowledgement or another server."""
-    findings: list[str] = []
-    previous = 0
+    findings: list[Finding] = []
+    previous, request = 0, f"final read of {observed.stream} on {observed.server}"
     for seq, value in observed.messages:
         if seq <= previous:
-            findings.append(f"{observed.server} holds sequence {seq} out of order, after sequence {previous}")
+            expected, actual = f"a higher sequence after {previous}", f"sequence {seq} followed out of order"
+            findings.append(violation(observed.at, request, expected=expected, actual=actual))
         previous = seq
         known = holder.setdefault(seq, value)
         if known != value:
-            findings.append(
-                f"{observed.server} holds {value} as sequence {seq}, but that sequence was assigned to {known}"
-            )
+            findings.append(_reused(observed.at, request, seq, holder, f"{observed.server} held {value} there"))
     return findings
 
 
@@ -222,18 +236,20 @@ def _tried_for(publish: Publish) -> Nanos:
     return 0 if publish.attempts == 1 and publish.ended < NEVER else publish.ended - publish.invoked
 
 
-def _contradictions(group: list[Publish], window_ns: Nanos) -> list[str]:
+def _contradictions(group: list[Publish], window_ns: Nanos) -> list[Finding]:
     """Return a violation if publishes with the same message ID got conflicting acks within the duplicate window."""
     acked = [publish for publish in group if publish.outcome is Outcome.OK]
-    if len({publish.seq for publish in acked}) > 1 and _spans(group) <= window_ns:
-        return [f"one message ID was acknowledged with several sequences: {'; '.join(map(str, acked))}"]
+    moved = [(acked[0], other) for other in acked if other.seq != acked[0].seq and _spans(group) <= window_ns]
     new = [publish for publish in acked if not publish.duplicate]
-    if any(_spans([one, other]) <= window_ns for one, other in pairwise(new)):
-        return [f"one message ID was acknowledged as new more than once: {'; '.join(map(str, acked))}"]
+    again = [(one, other) for one, other in pairwise(new) if _spans([one, other]) <= window_ns]
+    for one, other in (moved or again)[:1]:
+        expected = f"a duplicate of {one}, which has the same message ID"
+        actual = f"it got sequence {other.seq}" if moved else "it was acknowledged as new"
+        return [_misacknowledged(other, expected, actual)]
     return []
 
 
-def _stored_twice(observed: Observed, once: set[str]) -> list[str]:
+def _stored_twice(observed: Observed, once: set[str], publishes: list[Publish]) -> list[Finding]:
     """Return a violation for each value in ``once`` that a server holds more than once."""
     if len({value for _, value in observed.messages}) == len(observed.messages):
         return []
@@ -244,7 +260,12 @@ def _stored_twice(observed: Observed, once: set[str]) -> list[str]:
             again[value] = again.get(value, 1) + 1
         seen.add(value)
     return [
-        f"{observed.server} holds {times} copies of {value}, which should have been deduplicated"
+        violation(
+            observed.at,
+            next(publish for publish in publishes if publish.value == value),
+            expected="one copy because the message has an ID",
+            actual=f"{observed.server} held {times} copies",
+        )
         for value, times in again.items()
         if value in once
     ]

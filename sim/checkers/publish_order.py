@@ -7,7 +7,7 @@ from typing import Final
 from refjs.types.units import Seq
 from sim.checkers.evidence import Evidence, Publish
 from sim.checkers.expectations import Removals
-from sim.checkers.verdict import Verdict, conclude
+from sim.checkers.verdict import Finding, Verdict, conclude, violation
 from sim.histories.records import Observed, Outcome
 from sim.wording import counted
 
@@ -21,7 +21,7 @@ def ordered_by_connection(evidence: Evidence) -> Verdict:
 
     The checker ignores publishes that the client retried and publishes that were acknowledged as duplicates.
     """
-    findings: list[str] = []
+    findings: list[Finding] = []
     examined = 0
     for stream in evidence.publishes:
         latest: dict[str, Publish] = {}
@@ -30,9 +30,11 @@ def ordered_by_connection(evidence: Evidence) -> Verdict:
                 examined += 1
                 before = latest.setdefault(publish.connection, publish)
                 if publish.seq < before.seq:
-                    findings.append(
-                        f"{publish} was sent on {publish.connection} after {before}, but has a lower sequence"
+                    expected = (
+                        f"a sequence above {before.seq} because it was sent on {publish.connection} after {before}"
                     )
+                    actual = f"it got sequence {publish.seq}"
+                    findings.append(violation(publish.completed, publish, expected=expected, actual=actual))
                 else:
                     latest[publish.connection] = publish
     return conclude("P5", P5, findings, examined=examined)
@@ -40,7 +42,7 @@ def ordered_by_connection(evidence: Evidence) -> Verdict:
 
 def conditions_met(evidence: Evidence) -> Verdict:
     """P7: check that a publish with an expected last sequence is stored directly after that sequence on its subject."""
-    findings: list[str] = []
+    findings: list[Finding] = []
     examined = 0
     for stream, publishes in evidence.publishes.items():
         if all(publish.expects is None for publish in publishes):
@@ -59,13 +61,15 @@ def conditions_met(evidence: Evidence) -> Verdict:
             is_last = publish.expects < publish.seq and (before is None or before.seq <= publish.expects)
             if not is_last or subjects.get(publish.expects, publish.subject) != publish.subject:
                 follows = before or "no other message on its subject"
-                findings.append(f"{publish} expected last sequence {publish.expects}, but was stored after {follows}")
+                at = publish.completed if publish.outcome is Outcome.OK else evidence.ended_at
+                expected = f"a rejection unless the subject's last sequence is {publish.expects}"
+                findings.append(violation(at, publish, expected=expected, actual=f"it had been stored after {follows}"))
     return conclude("P7", P7, findings, examined=examined)
 
 
 def batches_whole(evidence: Evidence) -> Verdict:
     """P10: check that each server holds either all messages of a batch, contiguously, or none of them."""
-    findings: list[str] = []
+    findings: list[Finding] = []
     examined = 0
     for stream, publishes in evidence.publishes.items():
         batches: dict[str, list[Publish]] = {}
@@ -99,15 +103,17 @@ def stored(publishes: list[Publish], observed: list[Observed]) -> list[Publish]:
 
 def _torn(
     name: str, members: list[Publish], positions: dict[str, Seq], node: Observed, removals: Removals
-) -> list[str]:
+) -> list[Finding]:
     """Return a violation if a server holds only part of a batch or holds the batch non-contiguously."""
     held = [positions[member.value] for member in members if member.value in positions]
     absent = [member for member in members if member.value not in positions and not removals.any_or_used]
     if not held:
         return []
+    request = f"atomic batch {name} of {counted(len(members), 'message')} by {members[0].client}"
     if absent:
-        whole = f"the {counted(len(members), 'message')} of batch {name}"
-        return [f"{node.server} holds {len(held)} of {whole}, but is missing {absent[0]}"]
+        actual = f"{node.server} held {len(held)} of them and was missing {absent[0]}"
+        return [violation(node.at, request, expected="all or none of the messages", actual=actual)]
     if held != list(range(held[0], held[0] + len(held))) and not removals.any_or_used:
-        return [f"{node.server} holds batch {name} at non-contiguous sequences {', '.join(map(str, held))}"]
+        actual = f"{node.server} held the batch at the sequences {', '.join(map(str, held))}"
+        return [violation(node.at, request, expected="consecutive sequences", actual=actual)]
     return []

@@ -10,12 +10,14 @@ from typing import Final
 from refjs.types.units import SECOND, Nanos
 from sim.checkers.evidence import Evidence
 from sim.checkers.uptimes import Uptimes
-from sim.checkers.verdict import Verdict, conclude, seconds
+from sim.checkers.verdict import Finding, Verdict, conclude, seconds, violation
 from sim.histories.records import CutBack, Elected, Logged, Mark, Promised, Summed, Unequal, Voted
 from sim.wording import counted
 
 _LATE_NS: Final[Nanos] = 5 * SECOND
 """How long a leader may still count a follower's acknowledgement after that follower loses its disk."""
+
+_DIGEST_SHOWN: Final = 16
 
 R2: Final = "a leader only appends to its log"
 R3: Final = "logs that agree on one entry agree on all earlier entries"
@@ -29,19 +31,18 @@ R10: Final = "restoring a snapshot gives the same state as applying the log that
 R13: Final = "no server acknowledges data or sends a vote before it is durable on disk"
 
 _PROMISES: Final = {
-    "vote": "sent its vote for term {told} while only term {stored} was durable",
-    "log": "acknowledged its log up to index {told} while it was durable only up to {stored}",
-    "stream": "replied to clients with its stream at sequence {told} while it was durable only up to {stored}",
-    "ack": "replied to clients after an ack at time {told} while the last durable ack was from time {stored}",
-    "fence": "resumed voting with its log durable only up to index {stored}; expected {told}",
+    "vote": ("vote", "term {}"),
+    "log": ("acknowledgement of log entries", "index {}"),
+    "stream": ("response to a publish", "sequence {}"),
+    "ack": ("response to an ack", "the ack from {}"),
+    "fence": ("return to voting after a data loss", "index {}"),
 }
 
 
 def leader_appends(evidence: Evidence) -> Verdict:
     """R2: check that no server truncated its log while it was the leader."""
     findings = [
-        f"{cut.server} led {cut.group} in term {cut.leading} but truncated its log to index {cut.index} at "
-        f"{seconds(cut.at)}"
+        _truncated(cut, f"no truncation because it was the leader in term {cut.leading}")
         for cut in evidence.of(CutBack)
         if cut.leading
     ]
@@ -49,17 +50,21 @@ def leader_appends(evidence: Evidence) -> Verdict:
     return conclude("R2", R2, findings, examined=led if evidence.of(Logged) else 0)
 
 
+def _truncated(cut: CutBack, expected: str) -> Finding:
+    actual = f"it truncated its log to index {cut.index}"
+    return violation(cut.at, f"log update on {cut.server} in {cut.group}", expected=expected, actual=actual)
+
+
 def logs_match(evidence: Evidence) -> Verdict:
     """R3: check that two logs with an entry of the same index and term have the same digest up to that entry."""
-    findings: list[str] = []
+    findings: list[Finding] = []
     first: dict[tuple[str, int, int], Logged] = {}
     logs = evidence.of(Logged)
     for log in logs:
         other = first.setdefault((log.group, log.index, log.term), log)
         if other.digest != log.digest:
-            findings.append(
-                f"{_describe(log)} and {_describe(other)} agree on entry {log.index}, but differ in earlier entries"
-            )
+            expected = f"the same earlier entries as on {other.server}, which had this entry at {seconds(other.at)}"
+            findings.append(violation(log.at, _describe(log), expected=expected, actual="the earlier entries differed"))
     return conclude("R3", R3, findings, examined=len(logs))
 
 
@@ -67,11 +72,11 @@ def leaders_complete(evidence: Evidence) -> Verdict:
     """R4: check that a new leader's log contains every entry that any server knew to be committed."""
     elections = evidence.of(Elected)
     findings = [
-        f"{won.server} became leader of {won.group} in term {won.term} at {seconds(won.at)} "
-        + (
-            f"with only {won.index} of {won.due} committed entries"
-            if won.index < won.due
-            else "with a log that differs from the committed entries"
+        violation(
+            won.at,
+            f"election in {won.group} for term {won.term}",
+            expected=f"a winner with all {won.due} committed entries",
+            actual=f"{won.server} became leader with {f'only {won.index}' if won.index < won.due else 'other'} entries",
         )
         for won in elections
         if (won.index, won.digest) != (won.due, won.due_digest)
@@ -81,13 +86,15 @@ def leaders_complete(evidence: Evidence) -> Verdict:
 
 def commits_agree(evidence: Evidence) -> Verdict:
     """R5: check that all servers that committed an index had the same log up to that index."""
-    findings: list[str] = []
+    findings: list[Finding] = []
     first: dict[tuple[str, int], Logged] = {}
     commits = [log for log in evidence.of(Logged) if log.committed]
     for log in commits:
         other = first.setdefault((log.group, log.index), log)
         if other.digest != log.digest:
-            findings.append(f"{_describe(other)} and {_describe(log)} committed different entries")
+            expected = f"the entries that {other.server} committed up to this index at {seconds(other.at)}"
+            actual = f"{log.server} committed different entries"
+            findings.append(violation(log.at, _describe(log), expected=expected, actual=actual))
     return conclude("R5", R5, findings, examined=len(commits))
 
 
@@ -98,7 +105,7 @@ def votes_once(evidence: Evidence) -> Verdict:
     with an empty log can safely forget its earlier votes, because its vote counts only in an election in which all
     servers vote.
     """
-    findings: list[str] = []
+    findings: list[Finding] = []
     latest: dict[tuple[str, str], Voted] = {}
     votes = evidence.of(Voted)
     forgets = [mark for mark in evidence.marks if mark.mark in {Mark.WIPED, Mark.LEFT}]
@@ -112,21 +119,23 @@ def votes_once(evidence: Evidence) -> Verdict:
             }
         before = latest.setdefault((voted.server, voted.group), voted)
         latest[voted.server, voted.group] = voted
-        where = f"{voted.server} in {voted.group} at {seconds(voted.at)}"
+        request, earlier = f"vote of {voted.server} in {voted.group}", seconds(before.at)
         if voted.term < before.term:
-            findings.append(f"{where} went back to term {voted.term}, after {before.term} had been reached")
-        elif voted.term == before.term and before.vote and voted.vote != before.vote:
+            expected = f"at least term {before.term}, which it had reached at {earlier}"
             findings.append(
-                f"{where} voted for {voted.vote or 'nobody'} in term {voted.term}, but had already voted for "
-                f"{before.vote}"
+                violation(voted.at, request, expected=expected, actual=f"it went back to term {voted.term}")
             )
+        elif voted.term == before.term and before.vote and voted.vote != before.vote:
+            expected = f"the vote for {before.vote} in term {voted.term} that it had cast at {earlier}"
+            actual = f"it voted for {voted.vote or 'nobody'}"
+            findings.append(violation(voted.at, request, expected=expected, actual=actual))
     return conclude("R6", R6, findings, examined=len(votes))
 
 
 def commits_persist(evidence: Evidence) -> Verdict:
     """R7: check that a running server's commit index never decreases and that no server truncates committed entries."""
     findings = [
-        f"{cut.server} cut {cut.group} back to {cut.index} at {seconds(cut.at)}, of which {cut.committed} was committed"
+        _truncated(cut, f"the committed entries up to index {cut.committed} to stay")
         for cut in evidence.of(CutBack)
         if cut.index < cut.committed
     ]
@@ -137,7 +146,9 @@ def commits_persist(evidence: Evidence) -> Verdict:
         before = latest.get((log.server, log.group), log)
         latest[log.server, log.group] = log
         if log.index < before.index and lives.began(log.server, log.at) <= before.at:
-            findings.append(f"the commit index decreased from {_describe(before)} to {_describe(log)}")
+            expected = f"a commit index of at least {before.index} as at {seconds(before.at)}"
+            actual = f"the commit index decreased to {log.index}"
+            findings.append(violation(log.at, _describe(log), expected=expected, actual=actual))
     return conclude("R7", R7, findings, examined=len(commits))
 
 
@@ -157,7 +168,7 @@ def stored_by_majority(evidence: Evidence) -> Verdict:
     ends = [mark for mark in evidence.marks if mark.mark in (Mark.WIPED, Mark.LEFT)]
     gone = [mark for mark in evidence.marks if mark.mark is Mark.GONE]
     heard: dict[tuple[str, str], Nanos] = {}
-    findings: list[str] = []
+    findings: list[Finding] = []
     for log in logs:
         heard[log.server, log.group] = log.at
         if not log.voters:
@@ -171,11 +182,9 @@ def stored_by_majority(evidence: Evidence) -> Verdict:
         voters = left if 0 < 2 * len(left) <= len(log.voters) else set(log.voters)
         copies = {*log.durable, *lost}
         if 2 * len(copies & voters) <= len(voters) and 2 * len(copies & set(log.voters)) <= len(log.voters):
-            disks = ", ".join(log.durable) or "none"
-            findings.append(
-                f"{_describe(log)} committed an entry that was not durable on a majority of "
-                f"{counted(len(log.voters), 'voter')} (durable on: {disks})"
-            )
+            expected = f"a durable copy on a majority of {counted(len(log.voters), 'voter')}"
+            actual = f"the entry was durable on {', '.join(log.durable) or 'no server'}"
+            findings.append(violation(log.at, _describe(log), expected=expected, actual=actual))
     return conclude("R8", R8, findings, examined=examined)
 
 
@@ -187,7 +196,7 @@ def majorities_meet(evidence: Evidence) -> Verdict:
     then forces the surviving servers to continue.
     """
     gone = {mark.server: mark.at for mark in evidence.marks if mark.mark is Mark.GONE}
-    findings: list[str] = []
+    findings: list[Finding] = []
     before: dict[str, Logged] = {}
     reports = [log for log in evidence.of(Logged) if log.voters]
     for log in sorted(reports, key=lambda log: (log.term, log.index)):
@@ -197,25 +206,26 @@ def majorities_meet(evidence: Evidence) -> Verdict:
             left = [voter for voter in known.voters if gone.get(voter, log.at) >= log.at]
             majorities = len(log.voters) // 2 + len(known.voters) // 2 + 2
             if majorities <= len({*log.voters, *known.voters}) and 2 * len(left) > len(known.voters):
-                findings.append(
-                    f"{log.group} changed its voters from {', '.join(known.voters)} to {', '.join(log.voters)} "
-                    f"at {seconds(log.at)}, which allows two disjoint majorities"
-                )
+                request = f"membership change in {log.group}"
+                expected = f"voters whose majorities overlap those of {', '.join(known.voters)}"
+                actual = f"the voters became {', '.join(log.voters)}, which allows two disjoint majorities"
+                findings.append(violation(log.at, request, expected=expected, actual=actual))
     return conclude("R9", R9, findings, examined=len(reports))
 
 
 def snapshots_equal_logs(evidence: Evidence) -> Verdict:
     """R10: check that servers at the same applied index have the same state, whether or not they used a snapshot."""
-    findings: list[str] = []
+    findings: list[Finding] = []
     first: dict[tuple[str, int], Summed] = {}
     sums = evidence.of(Summed)
     for summed in sums:
         other = first.setdefault((summed.group, summed.index), summed)
         if other.digest != summed.digest:
             ways = [f"{each.server} (from {'a snapshot' if each.snapshot else 'the log'})" for each in (other, summed)]
-            findings.append(
-                f"the state of {summed.group} at index {summed.index} differs between {ways[0]} and {ways[1]}"
-            )
+            request = f"state of {summed.group} at log index {summed.index}"
+            expected = f"the digest {other.digest[:_DIGEST_SHOWN]} as on {ways[0]}"
+            actual = f"{ways[1]} had the digest {summed.digest[:_DIGEST_SHOWN]}"
+            findings.append(violation(summed.at, request, expected=expected, actual=actual))
     findings += [_parted(each) for each in evidence.of(Unequal)]
     return conclude("R10", R10, findings, examined=len(sums))
 
@@ -226,19 +236,33 @@ def promises_kept(evidence: Evidence) -> Verdict:
     A server that lost its disk must also have a durable log before it votes again. A standalone server with
     ``sync_interval: always`` must make each message and ack durable before it replies to a client.
     """
-    findings = [
-        f"{each.server} in {each.group} at {seconds(each.at)} "
-        + _PROMISES[each.what].format(told=each.told, stored=each.stored)
-        for each in evidence.of(Promised)
-    ]
+    findings = [_premature(each) for each in evidence.of(Promised)]
     return conclude("R13", R13, findings, examined=len(evidence.of(Voted)))
 
 
-def _parted(found: Unequal) -> str:
-    other = f"{found.other} has" if found.other else "its own snapshot restores"
-    field = f"the {found.field} of {found.group} at index {found.index}"
-    return f"{found.server} has {found.here} as {field}, but {other} {found.there}"
+def _premature(promise: Promised) -> Finding:
+    action, position = _PROMISES[promise.what]
+    sent, stored = [seconds(each) if promise.what == "ack" else str(each) for each in (promise.told, promise.stored)]
+    return violation(
+        promise.at,
+        f"{action} by {promise.server} in {promise.group}",
+        expected=f"{position.format(sent)} to be durable first",
+        actual=f"the disk was durable only up to {position.format(stored)}",
+    )
+
+
+def _parted(found: Unequal) -> Finding:
+    """Describe a field that differs between a server's memory and a second server, or its own log, disk or snapshot."""
+    request = f"{found.field} in {found.group} at log index {found.index}"
+    if found.other in ("", "its disk"):
+        expected = f"{found.here} as in the memory of {found.server}"
+        actual = f"{'a restart from its disk' if found.other else 'its own snapshot'} restored {found.there}"
+    else:
+        source = "as the log implies" if found.other == "its log" else f"as on {found.other}"
+        expected, actual = f"{found.there} {source}", f"{found.server} had {found.here}"
+    return violation(found.at, request, expected=expected, actual=actual)
 
 
 def _describe(log: Logged) -> str:
-    return f"{log.server} ({log.group} up to index {log.index}, term {log.term}, at {seconds(log.at)})"
+    action = "commit" if log.committed else "append"
+    return f"{action} of entry {log.index} (term {log.term}) by {log.server} in {log.group}"

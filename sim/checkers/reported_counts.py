@@ -10,20 +10,31 @@ from bisect import bisect_right
 from collections import Counter
 from typing import Final, NamedTuple, TypeAlias, final
 
-from refjs.types.units import Nanos, Seq
+from refjs.types.units import MILLISECOND, Nanos, Seq
 from sim.checkers.delivery_order import by_consumer
-from sim.checkers.evidence import Evidence
+from sim.checkers.evidence import Evidence, delivery_of, info_request, reported_by
 from sim.checkers.expectations import Interest, Removals
 from sim.checkers.leadership import led_by_two
 from sim.checkers.stream_limits import Confirmed
-from sim.checkers.verdict import Verdict, conclude, seconds
-from sim.histories.records import Acked, ConsumerInfoSeen, ConsumerTerms, Delivered, Outcome, Pulled, StreamInfoSeen
+from sim.checkers.verdict import Finding, Verdict, conclude, seconds, violation
+from sim.histories.records import (
+    Acked,
+    ConsumerInfoSeen,
+    ConsumerTerms,
+    Delivered,
+    Mark,
+    Outcome,
+    Pulled,
+    StreamInfoSeen,
+)
+from sim.wording import counted
 from sim.world.world import NEVER
 
 P13: Final = "message timestamps never decrease along a stream, and a message's timestamp never changes"
 P14: Final = "the message counts that servers report for a stream are correct"
 C10: Final = "the pending message counts that servers report for a consumer are correct"
 
+_CLOCK_FAULTS_SHOWN: Final = 3
 _FULL: Final = "maximum messages exceeded"
 """The error text for a publish that is rejected because the stream has reached ``max_msgs``."""
 
@@ -33,7 +44,7 @@ Range: TypeAlias = tuple[int, int]
 
 def times_rise(evidence: Evidence) -> Verdict:
     """P13: check that message timestamps never decrease in stream order, across the deliveries of all consumers."""
-    findings: list[str] = []
+    findings: list[Finding] = []
     stored: dict[str, dict[Seq, Delivered]] = {}
     for delivered in evidence.delivered:
         if not delivered.stored:
@@ -41,35 +52,49 @@ def times_rise(evidence: Evidence) -> Verdict:
         stream = delivered.consumer.partition("/")[0]
         first = stored.setdefault(stream, {}).setdefault(delivered.seq, delivered)
         if first.stored != delivered.stored and first.value == delivered.value:
-            times = f"{seconds(first.stored)} and {seconds(delivered.stored)}"
-            findings.append(
-                f"{delivered.value} ({delivered.seq} of {stream}) was delivered with two different timestamps, {times}"
-            )
-    for stream, messages in stored.items():
+            findings.append(_mistimed(evidence, delivered, f"the same timestamp as at {seconds(first.at)}", first))
+    for messages in stored.values():
         before: Delivered | None = None
         for _, delivered in sorted(messages.items()):
             if before is not None and delivered.stored < before.stored:
-                findings.append(
-                    f"{delivered.value} ({delivered.seq} of {stream}) has timestamp {seconds(delivered.stored)}, but "
-                    f"the earlier message {before.value} ({before.seq}) has timestamp {seconds(before.stored)}"
-                )
+                expected = f"a timestamp no earlier than that of {before.value} at sequence {before.seq}"
+                findings.append(_mistimed(evidence, delivered, expected, before))
             before = delivered
     return conclude("P13", P13, findings, examined=sum(map(len, stored.values())))
 
 
+def _mistimed(evidence: Evidence, delivered: Delivered, expected: str, other: Delivered) -> Finding:
+    """Return a violation for a timestamp that conflicts with that of ``other``, and name the run's clock faults."""
+    gap = delivered.stored - other.stored
+    actual = f"its timestamp was {abs(gap) / MILLISECOND:,.3f} ms {'later' if gap > 0 else 'earlier'}"
+    actual += _clock_faults(evidence, delivered.at)
+    expected += f" ({seconds(other.stored)})"
+    return violation(delivered.at, delivery_of(delivered), expected=expected, actual=actual)
+
+
+def _clock_faults(evidence: Evidence, at: Nanos) -> str:
+    """Return a clause that names the clock faults closest to the time ``at``, or an empty string if there were none."""
+    faults = [mark for mark in evidence.clock_faults() if mark.mark is Mark.STRUCK]
+    nearest = sorted(faults, key=lambda mark: abs(mark.at - at))[:_CLOCK_FAULTS_SHOWN]
+    named = [f"{mark.server}'s {mark.detail} at {seconds(mark.at)}" for mark in faults if mark in nearest]
+    named += ["..."] if len(faults) > len(named) else []
+    return f"; the run had {counted(len(faults), 'clock fault')} ({', '.join(named)})" if faults else ""
+
+
 def stream_counts_true(evidence: Evidence) -> Verdict:
     """P14: check that a stream's reported counts are consistent and match the recorded publishes and removals."""
-    findings: list[str] = []
+    findings: list[Finding] = []
     all_reports = evidence.of(StreamInfoSeen)
     contents: dict[str, _Content] = {}
     for reports in all_reports:
         span = reports.last_seq - reports.first_seq + 1
         if reports.messages + reports.deleted != span and reports.last_seq:
-            findings.append(
-                f"{_who(reports)} {reports.messages} messages and {reports.deleted} gaps; expected a total of {span}"
-            )
+            actual = f"{counted(reports.messages, 'message')} and {counted(reports.deleted, 'gap')}"
+            findings.append(_misreported(reports, f"messages and gaps to add up to {span}", actual))
         if reports.messages and reports.first_stored > reports.last_stored:
-            findings.append(f"{_who(reports)} a first message that is newer than the last")
+            actual = f"{seconds(reports.first_stored)} for the first and {seconds(reports.last_stored)} for the last"
+            expected = "a first message that is no newer than the last"
+            findings.append(_misreported(reports, expected, actual + _clock_faults(evidence, reports.at)))
         if reports.stream not in contents:
             contents[reports.stream] = _Content(evidence, reports.stream)
         content, since = (
@@ -78,7 +103,7 @@ def stream_counts_true(evidence: Evidence) -> Verdict:
         )
         least, most = content.count(0, 0, since, reports.at)
         if not least <= reports.messages <= most:
-            findings.append(f"{_who(reports)} {reports.messages} messages; expected {_between(least, most)}")
+            findings.append(_misreported(reports, f"a message count of {_between(least, most)}", reports.messages))
     refused = [
         (stream, publish)
         for stream, publishes in evidence.publishes.items()
@@ -91,15 +116,15 @@ def stream_counts_true(evidence: Evidence) -> Verdict:
         fewest = min([each.max_msgs for each in evidence.all_terms(stream) if each.max_msgs > 0], default=0)
         most = contents[stream].count(0, 0, publish.invoked, publish.ended)[1]
         if most < fewest:
-            findings.append(
-                f"{publish} was rejected for exceeding max_msgs of {fewest}, but {stream} had at most {most}"
-            )
+            expected = f"success because {stream} had at most {counted(most, 'message')}"
+            actual = f"it was rejected for exceeding max_msgs of {fewest}"
+            findings.append(violation(publish.ended, publish, expected=expected, actual=actual))
     return conclude("P14", P14, findings, examined=len(all_reports) + len(refused))
 
 
 def consumer_counts_true(evidence: Evidence) -> Verdict:
     """C10: check the pending message count in each delivery and in each consumer info response."""
-    findings: list[str] = []
+    findings: list[Finding] = []
     examined = 0
     terms = evidence.consumer_terms()
     pulled = {(pull.client, pull.pull): pull.at for pull in evidence.of(Pulled)}
@@ -108,40 +133,35 @@ def consumer_counts_true(evidence: Evidence) -> Verdict:
         asked.setdefault(reports.consumer, []).append(reports)
     deliveries = by_consumer(evidence)
     for consumer in dict.fromkeys([*deliveries, *asked]):
-        counted = [each for each in deliveries.get(consumer, []) if each.pending is not None]
+        numbered = [each for each in deliveries.get(consumer, []) if each.pending is not None]
         if terms.get(consumer, ConsumerTerms()).deliver_policy == "last_per_subject" or evidence.may_be_gone(consumer):
             # The records of a deleted stream were dropped, so the counts in its late deliveries cannot be checked.
             continue
-        examined += len(counted) + len(asked.get(consumer, []))
-        if not counted and consumer not in asked:
+        examined += len(numbered) + len(asked.get(consumer, []))
+        if not numbered and consumer not in asked:
             continue
         content = _Content(evidence, consumer.partition("/")[0], Interest(evidence, consumer))
-        for delivered, low, high in _positions(counted):
+        for delivered, low, high in _positions(numbered):
             least, most = content.count(low, high, pulled.get((delivered.client, delivered.pull), 0), delivered.at)
             if delivered.pending is not None and not least <= delivered.pending <= most:
-                findings.append(
-                    f"{consumer} delivered {delivered.value} ({delivered.seq}) at {seconds(delivered.at)} with "
-                    f"num_pending {delivered.pending}; expected {_between(least, most)}"
-                )
+                expected, actual = f"num_pending {_between(least, most)}", f"it had num_pending {delivered.pending}"
+                findings.append(violation(delivered.at, delivery_of(delivered), expected=expected, actual=actual))
         for reports in asked.get(consumer, []):
             findings += _wrong(evidence, content, reports)
     return conclude("C10", C10, findings, examined=examined)
 
 
-def _wrong(evidence: Evidence, content: _Content, reports: ConsumerInfoSeen) -> list[str]:
+def _wrong(evidence: Evidence, content: _Content, reports: ConsumerInfoSeen) -> list[Finding]:
     """Return a violation for each incorrect value in a consumer info response."""
     stream = reports.consumer.partition("/")[0]
     since = _since(evidence, stream, reports.server, reports.since, reports.at)
     least, most = content.count(reports.delivered, reports.delivered, since, reports.at)
-    who = (
-        f"{reports.server or 'a server'} reported to {reports.client} at {seconds(reports.at)} that "
-        f"{reports.consumer} had"
-    )
-    findings: list[str] = []
+    findings: list[Finding] = []
     if not least <= reports.pending <= most:
-        findings.append(f"{who} num_pending {reports.pending}; expected {_between(least, most)}")
+        findings.append(_misreported(reports, f"num_pending {_between(least, most)}", reports.pending))
     if reports.floor > reports.delivered:
-        findings.append(f"{who} ack floor {reports.floor}, beyond its last delivered sequence {reports.delivered}")
+        expected = f"an ack floor no higher than the last delivered sequence {reports.delivered}"
+        findings.append(_misreported(reports, expected, f"ack floor {reports.floor}"))
     return findings
 
 
@@ -252,11 +272,8 @@ def _since(evidence: Evidence, stream: str, server: str, since: Nanos, until: Na
     return since if server and not led_by_two(evidence, stream, since, until) else 0
 
 
-def _who(reports: StreamInfoSeen) -> str:
-    return (
-        f"{reports.server or 'a server'} reported to {reports.client} at {seconds(reports.at)} that {reports.stream} "
-        "had"
-    )
+def _misreported(info: StreamInfoSeen | ConsumerInfoSeen, expected: str, value: object) -> Finding:
+    return violation(info.at, info_request(info), expected=expected, actual=reported_by(info, value))
 
 
 def _between(least: int, most: int) -> str:

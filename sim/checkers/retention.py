@@ -9,7 +9,7 @@ from refjs.types.units import Nanos, Seq
 from sim.checkers.consumer_acks import first_answers
 from sim.checkers.evidence import Evidence, Publish
 from sim.checkers.expectations import Interest, Removals
-from sim.checkers.verdict import Kind, Verdict, conclude, seconds
+from sim.checkers.verdict import Finding, Kind, Verdict, conclude, seconds, violation
 from sim.histories.records import Acked, Action, Outcome
 from sim.world.world import NEVER
 
@@ -28,11 +28,10 @@ def queue_keeps(evidence: Evidence) -> Verdict:
         if stream in queues:
             first = owner.setdefault((stream, acked.seq), acked)
             if first.consumer != acked.consumer:
-                findings.append(
-                    f"sequence {acked.seq} was processed by both {first.consumer} (at {seconds(first.at)}) and "
-                    f"{acked.consumer} "
-                    f"(at {seconds(acked.at)})"
-                )
+                request = f"delivery of sequence {acked.seq} from the work queue {stream}"
+                expected = f"only {first.consumer} to process it, as it did at {seconds(first.at)}"
+                actual = f"{acked.consumer} processed it too"
+                findings.append(violation(acked.at, request, expected=expected, actual=actual))
     return conclude("W1", W1, findings, examined=examined)
 
 
@@ -45,12 +44,12 @@ def interest_keeps(evidence: Evidence) -> Verdict:
     return conclude("W2", W2, findings + _unwanted(evidence), examined=examined)
 
 
-def _unwanted(evidence: Evidence) -> list[str]:
+def _unwanted(evidence: Evidence) -> list[Finding]:
     """Return a violation for each message that an interest stream kept although the message matched no consumer.
 
     A consumer that was still being created at the time of the publish counts as existing.
     """
-    findings: list[str] = []
+    findings: list[Finding] = []
     deleted = {request.record.target.partition("/")[0] for request in evidence.asked(Action.DELETE_CONSUMER)}
     for stream, publishes in evidence.publishes.items():
         if {terms.retention for terms in evidence.all_terms(stream)} != {"interest"} or stream in deleted:
@@ -68,7 +67,12 @@ def _unwanted(evidence: Evidence) -> list[str]:
             if not any(since <= publish.completed and interest.matches(publish) for interest, since in interests)
         }
         findings += [
-            f"{node.server} holds {unwanted[value]}, although no consumer of {stream} was interested in it"
+            violation(
+                node.at,
+                unwanted[value],
+                expected=f"no stored message because no consumer of {stream} was interested in it",
+                actual=f"{node.server} held it",
+            )
             for node in evidence.observed.get(stream, [])
             for seq, value in node.messages
             if value in unwanted and unwanted[value].seq == seq
@@ -82,7 +86,7 @@ def no_ghosts(evidence: Evidence) -> Verdict:
     The checker ignores acks from the last moments of the run, because followers apply an ack slightly later than the
     leader.
     """
-    findings: list[str] = []
+    findings: list[Finding] = []
     examined = 0
     acked: dict[str, dict[Seq, Nanos]] = {}
     known_by = evidence.ended_at - 2 * evidence.bounds.clock_ns if evidence.ended_at else NEVER
@@ -107,16 +111,15 @@ def no_ghosts(evidence: Evidence) -> Verdict:
                 publish = known.get(seq)
                 wanted = {each.name for each, _ in interests if publish is not None and each.covers(publish)}
                 if wanted and all(seq in acked.get(name, {}) for name in wanted | given.get((stream, seq), set())):
-                    findings.append(
-                        f"{node.server} still holds {value} ({seq} of {stream}), although every consumer "
-                        "acknowledged it"
-                    )
+                    expected = f"its removal from {stream} because every consumer acknowledged it"
+                    actual = f"{node.server} still held {value}"
+                    findings.append(violation(node.at, publish, expected=expected, actual=actual))
     return conclude("W3", W3, findings, examined=examined, kind=Kind.LIVENESS)
 
 
-def _gone_too_early(evidence: Evidence, retention: str) -> tuple[list[str], int]:
+def _gone_too_early(evidence: Evidence, retention: str) -> tuple[list[Finding], int]:
     """Return violations for messages removed while a consumer needed them, and the number of publishes checked."""
-    findings: list[str] = []
+    findings: list[Finding] = []
     examined = 0
     answers = first_answers(evidence)
     for stream, publishes in evidence.publishes.items():
@@ -140,8 +143,12 @@ def _gone_too_early(evidence: Evidence, retention: str) -> tuple[list[str], int]
             held = dict(node.messages)
             excused = removals.excuses(node, {publish.value: publish.subject for publish in acked})
             findings += [
-                f"{node.server} is missing {publish}, which {owner or 'no consumer'} has "
-                f"{'not ' if owner else ''}acknowledged"
+                violation(
+                    node.at,
+                    publish,
+                    expected=f"{stream} to keep the message until {owner or 'a consumer'} acknowledges it",
+                    actual=f"{node.server} was missing it",
+                )
                 for publish, owner in owed
                 if publish.seq <= node.last_seq and held.get(publish.seq) != publish.value and not excused(publish)
             ]

@@ -14,7 +14,7 @@ from refjs.types.units import Nanos, Seq
 from sim.checkers.evidence import Evidence, Publish, Read
 from sim.checkers.expectations import Removals
 from sim.checkers.leadership import ENDS_LEAD, led_by_two
-from sim.checkers.verdict import Verdict, conclude
+from sim.checkers.verdict import Finding, Verdict, conclude, violation
 from sim.histories.records import Mark, Marked, Outcome
 from sim.world.world import NEVER
 
@@ -92,7 +92,7 @@ def reads_recent(evidence: Evidence) -> Verdict:
     A leader that was replaced without noticing may return the message that was the latest at the time of its
     replacement. The check is skipped if leadership changes were not recorded.
     """
-    findings: list[str] = []
+    findings: list[Finding] = []
     examined = 0
     for stream, reads in evidence.reads.items():
         led = [mark for mark in evidence.marks if mark.mark is Mark.LED and f"/{stream}-" in mark.group]
@@ -109,7 +109,8 @@ def reads_recent(evidence: Evidence) -> Verdict:
             if last is not None and read.seq < last.seq:
                 last = _last(written[read.record.subject], _overtaken(evidence, stream, led, read))
             if last is not None and read.seq < last.seq:
-                findings.append(f"{read} is stale: it should have seen {last}")
+                actual = f"it found {read.value} at sequence {read.seq}" if read.seq else "it found nothing"
+                findings.append(violation(read.completed, read, expected=f"the value of {last}", actual=actual))
     return conclude("P15", P15, findings, examined=examined)
 
 

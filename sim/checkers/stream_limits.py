@@ -7,10 +7,10 @@ from typing import Final, final
 
 from refjs.subject.grammar import matches
 from refjs.types.units import Nanos, Seq
-from sim.checkers.evidence import Evidence, Publish, Request
+from sim.checkers.evidence import Evidence, Publish, Request, info_request, reported_by
 from sim.checkers.leadership import leader_due
 from sim.checkers.uptimes import Uptimes
-from sim.checkers.verdict import Kind, Verdict, conclude, seconds
+from sim.checkers.verdict import Finding, Kind, Verdict, conclude, seconds, violation
 from sim.histories.records import Action, LeaksChecked, Observed, Outcome, Sized, StreamInfoSeen, StreamTerms
 from sim.wording import counted
 from sim.world.world import NEVER
@@ -27,7 +27,7 @@ def limits_hold(evidence: Evidence) -> Verdict:
     The checker accepts the limits of any past stream configuration, because a replica may apply new limits after the
     client has seen the update succeed.
     """
-    findings: list[str] = []
+    findings: list[Finding] = []
     examined = 0
     terms = {stream: evidence.all_terms(stream) for stream in {sized.stream for sized in evidence.of(Sized)}}
     for sized in evidence.of(Sized):
@@ -44,7 +44,12 @@ def limits_hold(evidence: Evidence) -> Verdict:
                 counts[subjects.get(value, "")] = counts.get(subjects.get(value, ""), 0) + 1
             examined += len(counts)
             findings += [
-                f"{node.server} holds {counted(count, 'message')} on {subject} in {stream}, but the limit is {most}"
+                violation(
+                    node.at,
+                    f"final read of {stream} on {node.server}",
+                    expected=f"at most {counted(most, 'message')} per subject",
+                    actual=f"{subject} had {count}",
+                )
                 for subject, count in counts.items()
                 if count > most
             ]
@@ -54,28 +59,26 @@ def limits_hold(evidence: Evidence) -> Verdict:
     return conclude("P8", P8, findings, examined=examined + len(info))
 
 
-def _admitted(info: StreamInfoSeen, terms: StreamTerms) -> list[str]:
+def _admitted(info: StreamInfoSeen, terms: StreamTerms) -> list[Finding]:
     """Return a violation for each count in a stream info response that exceeds the limit in the same response."""
-    findings: list[str] = []
-    who = (
-        f"{info.server or 'a server'} reported to {info.client} at {seconds(info.at)} a count of "
-        f"{counted(info.messages, 'message')}"
-    )
+    excesses: list[tuple[str, str]] = []
+    messages = counted(info.messages, "message")
     if 0 < terms.max_msgs_per_subject * info.subjects < info.messages:
-        subjects = counted(info.subjects, "subject")
-        findings.append(
-            f"{who} on {subjects} of {info.stream}, but the limit is {terms.max_msgs_per_subject} per subject"
-        )
+        limit = f"{counted(terms.max_msgs_per_subject, 'message')} per subject"
+        excesses.append((limit, f"{messages} on {counted(info.subjects, 'subject')}"))
     if terms.discard == "old" and 0 < terms.max_msgs < info.messages:
-        findings.append(f"{who} in {info.stream}, but the limit is {terms.max_msgs}")
+        excesses.append((counted(terms.max_msgs, "message"), messages))
     if terms.discard == "old" and 0 < terms.max_bytes < info.size:
-        findings.append(f"{who} with {info.size} bytes in {info.stream}, but the limit is {terms.max_bytes} bytes")
-    return findings
+        excesses.append((counted(terms.max_bytes, "byte"), counted(info.size, "byte")))
+    return [
+        violation(info.at, info_request(info), expected=f"at most {limit}", actual=reported_by(info, held))
+        for limit, held in excesses
+    ]
 
 
-def _too_old(evidence: Evidence) -> list[str]:
+def _too_old(evidence: Evidence) -> list[Finding]:
     """Return violations for messages that are still stored at the end of the run, long after ``max_age`` passed."""
-    findings: list[str] = []
+    findings: list[Finding] = []
     late = 2 * evidence.bounds.clock_ns
     if evidence.had_wrong_clocks():
         return findings
@@ -88,38 +91,34 @@ def _too_old(evidence: Evidence) -> list[str]:
             old = [acked[seq] for seq, _ in node.messages if seq in acked]
             old = [publish for publish in old if publish.completed + max(ages) + late < node.at]
             if old:
-                limit = seconds(max(ages))
-                findings.append(
-                    f"{node.server} still holds {old[0]} at {seconds(node.at)}, but the max_age of {stream} is {limit}"
-                )
+                expected = f"the message to expire after the max_age of {stream}, which is {seconds(max(ages))}"
+                findings.append(violation(node.at, old[0], expected=expected, actual=f"{node.server} still held it"))
     return findings
 
 
-def _reported_too_old(evidence: Evidence) -> list[str]:
+def _reported_too_old(evidence: Evidence) -> list[Finding]:
     """Return a violation for each stream info response whose first message should already have expired.
 
     Only responses after the deadline for electing leaders are checked.
     """
     acked, late = leader_due(evidence), 2 * evidence.bounds.clock_ns
     ages: dict[str, Nanos] = {}
-    findings: list[str] = []
+    findings: list[Finding] = []
     for info in [] if evidence.had_wrong_clocks() else evidence.of(StreamInfoSeen):
         if info.stream not in ages:
             asked = [terms.max_age for terms in evidence.all_terms(info.stream)]
             ages[info.stream] = max(asked) if asked and min(asked) > 0 else NEVER
         age = info.since - info.first_stored
         if info.messages and info.since >= acked + late and age > ages[info.stream] + late:
-            who = f"{info.server or 'a server'} reported to {info.client} at {seconds(info.at)}"
-            findings.append(
-                f"{who} that the first message in {info.stream} was stored at {seconds(info.first_stored)}, "
-                f"but max_age is {seconds(ages[info.stream])}"
-            )
+            expected = f"no message older than the max_age of {seconds(ages[info.stream])}"
+            actual = reported_by(info, f"a first message from {seconds(info.first_stored)}")
+            findings.append(violation(info.at, info_request(info), expected=expected, actual=actual))
     return findings
 
 
 def counts_add_up(evidence: Evidence) -> Verdict:
     """P9: check that a replica's first and last sequences never decrease and that its counts are consistent."""
-    findings: list[str] = []
+    findings: list[Finding] = []
     before: dict[tuple[str, str], Sized] = {}
     counts = evidence.of(Sized)
     lives = Uptimes(evidence.marks)
@@ -129,38 +128,34 @@ def counts_add_up(evidence: Evidence) -> Verdict:
         if lives.began(sized.server, sized.at) > earlier.at:
             earlier = sized  # A restarted server may report lower sequences until it has replayed its log.
         if sized.first_seq < earlier.first_seq or sized.last_seq < earlier.last_seq:
-            findings.append(
-                f"{_who(sized)}: the sequence range is {sized.first_seq} to {sized.last_seq}, "
-                f"but was previously {earlier.first_seq} to {earlier.last_seq}"
-            )
+            expected = f"no decrease from the sequence range {earlier.first_seq} to {earlier.last_seq}"
+            findings.append(_miscounted(sized, expected, f"the range {sized.first_seq} to {sized.last_seq}"))
         span = sized.last_seq - sized.first_seq + 1
         if sized.messages + sized.deleted != span and sized.last_seq:
-            findings.append(
-                f"{_who(sized)}: {counted(sized.messages, 'message')} and {counted(sized.deleted, 'gap')} do not "
-                "add up to "
-                f"{counted(span, 'sequence')}"
-            )
+            actual = f"{counted(sized.messages, 'message')} and {counted(sized.deleted, 'gap')}"
+            findings.append(_miscounted(sized, f"messages and gaps to add up to {counted(span, 'sequence')}", actual))
         if (sized.messages == 0) != (sized.size == 0):
-            findings.append(
-                f"{_who(sized)}: {counted(sized.messages, 'message')} cannot occupy {counted(sized.size, 'byte')}"
-            )
+            actual = f"{counted(sized.messages, 'message')} in {counted(sized.size, 'byte')}"
+            findings.append(_miscounted(sized, "0 bytes if and only if there are no messages", actual))
     return conclude("P9", P9, findings + _sizes_differ(counts), examined=len(counts))
 
 
-def _sizes_differ(counts: list[Sized]) -> list[str]:
+def _sizes_differ(counts: list[Sized]) -> list[Finding]:
     """Return a violation if two servers report different byte counts for the same messages at the same time."""
-    findings: list[str] = []
+    findings: list[Finding] = []
     first: dict[tuple[Nanos, str, Seq, Seq, int], Sized] = {}
     for sized in counts:
         other = first.setdefault((sized.at, sized.stream, sized.first_seq, sized.last_seq, sized.messages), sized)
         if other.size != sized.size:
             messages = f"the same {counted(sized.messages, 'message')}"
-            findings.append(f"{_who(sized)}: {messages} occupy {sized.size} bytes, but {other.size} on {other.server}")
+            expected = f"{counted(other.size, 'byte')}, which {messages} occupy on {other.server}"
+            findings.append(_miscounted(sized, expected, counted(sized.size, "byte")))
     return findings
 
 
-def _who(sized: Sized) -> str:
-    return f"{sized.stream} on {sized.server} at {seconds(sized.at)}"
+def _miscounted(sized: Sized, expected: str, held: str) -> Finding:
+    request = f"state of {sized.stream} on {sized.server} after sequence {sized.last_seq}"
+    return violation(sized.at, request, expected=expected, actual=f"it had {held}")
 
 
 def removals_persist(evidence: Evidence) -> Verdict:
@@ -169,7 +164,7 @@ def removals_persist(evidence: Evidence) -> Verdict:
     A message must be gone only if its publish was acknowledged before the client sent the successful delete or purge
     request.
     """
-    findings: list[str] = []
+    findings: list[Finding] = []
     confirmed: dict[str, Confirmed] = {}
     for stream in dict.fromkeys([*evidence.publishes, *evidence.observed]):
         for request in evidence.removals(stream):
@@ -182,14 +177,15 @@ def removals_persist(evidence: Evidence) -> Verdict:
                 publish = acked.get(value)
                 removal = None if publish is None or publish.seq != seq else removals.of(publish)
                 if removal is not None:
-                    findings.append(f"{node.server} still holds {publish}, which {removal} should have removed")
+                    expected, actual = f"the removal of {publish}", f"{node.server} still held {value}"
+                    findings.append(violation(node.at, removal, expected=expected, actual=actual))
     for stream, nodes in evidence.observed.items():
         keeping = [each for each in evidence.removals(stream) if each.record.keep and each.outcome is Outcome.OK]
         findings += [problem for node in nodes for each in keeping for problem in _kept_more(evidence, node, each)]
     return conclude("P11", P11, findings, examined=sum(removals.count for removals in confirmed.values()))
 
 
-def _kept_more(evidence: Evidence, node: Observed, purge: Request) -> list[str]:
+def _kept_more(evidence: Evidence, node: Observed, purge: Request) -> list[Finding]:
     """Return a violation if more messages survived a purge on a server than the ``keep`` option allows."""
     subject = purge.record.subject.encode()
     before = {
@@ -201,12 +197,9 @@ def _kept_more(evidence: Evidence, node: Observed, purge: Request) -> list[str]:
     left = [value for seq, value in node.messages if seq in before]
     if len(left) <= purge.record.keep:
         return []
-    return [
-        (
-            f"{node.server} still holds {left[0]} and {len(left) - 1} more, but {purge} should have kept only "
-            f"{purge.record.keep}"
-        )
-    ]
+    expected = f"at most {counted(purge.record.keep, 'earlier message')} to remain"
+    actual = f"{node.server} still held {left[0]} and {len(left) - 1} more"
+    return [violation(node.at, purge, expected=expected, actual=actual)]
 
 
 @final
@@ -261,17 +254,13 @@ def _reach(request: Request) -> Seq:
     return request.record.seq or NEVER
 
 
-def _excesses(sized: Sized, limits: StreamTerms) -> list[str]:
-    findings: list[str] = []
+def _excesses(sized: Sized, limits: StreamTerms) -> list[Finding]:
+    findings: list[Finding] = []
     if 0 < limits.max_msgs < sized.messages:
-        findings.append(_excess(sized, counted(sized.messages, "message"), limits.max_msgs))
+        findings.append(_miscounted(sized, f"at most {counted(limits.max_msgs, 'message')}", str(sized.messages)))
     if 0 < limits.max_bytes < sized.size:
-        findings.append(_excess(sized, counted(sized.size, "byte"), limits.max_bytes))
+        findings.append(_miscounted(sized, f"at most {counted(limits.max_bytes, 'byte')}", str(sized.size)))
     return findings
-
-
-def _excess(sized: Sized, held: str, allowed: int) -> str:
-    return f"{sized.server} held {held} of {sized.stream} at {seconds(sized.at)}, but the limit is {allowed}"
 
 
 def _subjects(evidence: Evidence) -> dict[str, str]:
@@ -282,5 +271,9 @@ def _subjects(evidence: Evidence) -> dict[str, str]:
 def space_given_back(evidence: Evidence) -> Verdict:
     """P16: check that servers end the run with little unused space and with no data of deleted streams."""
     stocks = list(evidence.of(LeaksChecked))
-    findings = [f"{stock.server} has not released {what}" for stock in stocks for what in stock.needless]
+    findings = [
+        violation(stock.at, f"final leak check of {stock.server}", expected="no unused data", actual=f"it held {what}")
+        for stock in stocks
+        for what in stock.needless
+    ]
     return conclude("P16", P16, findings, examined=len(stocks), kind=Kind.LIVENESS)

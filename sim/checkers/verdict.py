@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from enum import IntEnum, StrEnum, unique
-from typing import Final, final
+from typing import Final, NewType, final
 
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 
 FINDINGS_SHOWN: Final = 10
+
+Finding = NewType("Finding", str)
+"""The text of one violation. A checker builds it with ``violation``, so that the text explains itself."""
 
 
 @unique
@@ -85,10 +88,19 @@ class CheckResult:
         return Exit[self.kind.name]
 
 
-def conclude(property_id: str, title: str, findings: list[str], *, examined: int, **more: str) -> Verdict:
+def violation(at: Nanos, request: object, *, expected: str, actual: str) -> Finding:
+    """Describe a violation as ``<request>: expected <expected>, but at <time>, <actual>``.
+
+    ``request`` names the client's request, the step of a script or the server's action that went wrong. ``at`` is the
+    time at which the wrong result was seen, and ``actual`` is a clause that states this result.
+    """
+    return Finding(f"{request}: expected {expected}, but at {seconds(at)}, {actual}")
+
+
+def conclude(property_id: str, title: str, findings: list[Finding], *, examined: int, **more: str) -> Verdict:
     """Return an OK verdict if ``findings`` is empty, or else a violation of type ``kind`` (safety by default)."""
     kind = Kind(more.get("kind", Kind.SAFETY)) if findings else Kind.OK
-    shown = findings[:FINDINGS_SHOWN]
+    shown: list[str] = [*findings[:FINDINGS_SHOWN]]
     if len(findings) > FINDINGS_SHOWN:
         shown.append(f"and {len(findings) - FINDINGS_SHOWN} more")
     return Verdict(property_id, title, kind, examined, tuple(shown), more.get("note", ""))

@@ -58,11 +58,11 @@ class Application:
         servers, repeated = self.servers[first:] + self.servers[:first], partial(self._note_repeated, name)
         return Session(self.world, self.dialer, name, servers, ready, repeated)
 
-    def _note_repeated(self, client: str, answer: MsgReceived) -> None:
+    def _note_repeated(self, client: str, subject: bytes, answer: MsgReceived) -> None:
         """Record a duplicate response to a request, unless a fault or a leader change has occurred.
 
         A new leader may legitimately repeat a response that the previous leader already sent.
         """
         if all(mark.mark is Mark.LED and mark.term <= 1 for mark in self.history.of(Marked)):
             text = (answer.headers + answer.payload).decode(errors="replace")
-            self.history.add(Reanswered(self.history.now, client, text[:_TEXT_MAX]))
+            self.history.add(Reanswered(self.history.now, client, text[:_TEXT_MAX], subject.decode(errors="replace")))

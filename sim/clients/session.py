@@ -86,6 +86,7 @@ class Session:
         "_repeated",
         "_requests",
         "_servers",
+        "_subjects",
         "_world",
         "connected_to",
         "login",
@@ -99,12 +100,14 @@ class Session:
         name: str,
         servers: tuple[str, ...],
         ready: Callable[[], None],
-        repeated: Callable[[MsgReceived], None] | None = None,
+        repeated: Callable[[Subject, MsgReceived], None] | None = None,
     ) -> None:
-        """Create a session. ``repeated`` is called with any duplicate response to a request."""
+        """Create a session. ``repeated`` is called with a request's subject and any duplicate response to it."""
         self.name = name
         self._repeated = repeated
         self._answered: set[Subject] = set()
+        self._subjects: dict[Subject, Subject] = {}
+        """The subject of each request, by its inbox."""
         self.connected_to = ""
         self.login = b""
         """Additional CONNECT options, as a JSON fragment with a leading comma."""
@@ -210,6 +213,7 @@ class Session:
         self._last_inbox += 1
         inbox = self._prefix + b"%d" % self._last_inbox
         self._requests[inbox] = done
+        self._subjects[inbox] = subject
         self.publish(subject, payload, inbox, headers)
         self._world.after(timeout_ns, partial(self._answer, inbox, NoAnswer.TIMED_OUT))
 
@@ -278,7 +282,7 @@ class Session:
             self._answered.add(answer.subject)
             self._answer(answer.subject, answer)
         elif answer.subject in self._answered and self._repeated is not None:
-            self._repeated(answer)
+            self._repeated(self._subjects[answer.subject], answer)
 
     def _answer(self, inbox: Subject, answer: Answer) -> None:
         done = self._requests.pop(inbox, None)

@@ -440,7 +440,7 @@ class VectorPlayed(msgspec.Struct, frozen=True, tag="conversed", omit_defaults=T
 
     ``since`` is the time at which the test started, and ``said`` is a hash of the data that the client and the server
     exchanged. If a response was wrong, ``place`` identifies the first failing step, and ``expected`` and ``came`` hold
-    the expected and actual responses.
+    the expected and actual responses. ``request`` describes that step, and ``failed_at`` is the time of its result.
     """
 
     at: Nanos
@@ -451,18 +451,21 @@ class VectorPlayed(msgspec.Struct, frozen=True, tag="conversed", omit_defaults=T
     place: str = ""
     expected: str = ""
     came: str = ""
+    request: str = ""
+    failed_at: Nanos = 0
 
 
 @final
 class Reanswered(msgspec.Struct, frozen=True, tag="answered again", omit_defaults=True):
     """A client received a second response to one request before any fault or leader change had occurred.
 
-    ``answer`` holds the start of the duplicate response.
+    ``answer`` holds the start of the duplicate response, and ``request`` is the subject of the request.
     """
 
     at: Nanos
     client: str
     answer: str
+    request: str = ""
 
 
 @final

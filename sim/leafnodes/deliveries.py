@@ -7,11 +7,12 @@ arrive over both the old and the new connection.
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from typing import NamedTuple, final
 
+from refjs.types.units import Nanos
 from sim.checkers.evidence import Evidence
-from sim.checkers.verdict import Verdict, conclude
+from sim.checkers.verdict import Finding, Verdict, conclude, violation
 from sim.histories.records import CrossingsChecked
 
 
@@ -45,8 +46,9 @@ class Published(NamedTuple):
 class DeliveryChecker:
     """Collects the violations among the reported deliveries."""
 
-    def __init__(self) -> None:
-        self.violations: list[str] = []
+    def __init__(self, now: Callable[[], Nanos]) -> None:
+        self.violations: list[Finding] = []
+        self._now = now
         self.crossings = 0
         """The number of deliveries to another cluster than the publisher's."""
         self._published: list[Published] = []
@@ -64,7 +66,8 @@ class DeliveryChecker:
         self.crossings += crosses
         earlier = self._delivered.get(key)
         if earlier is not None and (earlier == hub_connection or subscriber.queue or not crosses):
-            self.violations.append(f"{subscriber.receiver()} received {message} twice")
+            actual = f"{subscriber.receiver()} received it twice"
+            self.violations.append(violation(self._now(), message, expected="at most one delivery", actual=actual))
         self._delivered[key] = hub_connection
 
     def demand(self, messages: Iterable[Published], subscribers: list[Subscriber]) -> None:
@@ -72,12 +75,13 @@ class DeliveryChecker:
         for message in messages:
             for receiver in dict.fromkeys(each.receiver() for each in subscribers if each.subject == message.subject):
                 if (message.number, receiver) not in self._delivered:
-                    self.violations.append(f"{receiver} did not receive {message} after the faults had ended")
+                    expected, actual = "a delivery because the faults had ended", f"{receiver} had not received it"
+                    self.violations.append(violation(self._now(), message, expected=expected, actual=actual))
 
 
 def leaf_deliveries(evidence: Evidence) -> Verdict:
     """Return the verdict on the deliveries that were checked during a run."""
     records = evidence.of(CrossingsChecked)
-    findings = [finding for record in records for finding in record.violations]
+    findings = [Finding(finding) for record in records for finding in record.violations]
     title = "messages cross leaf node connections once, and interest does not loop"
     return conclude("leaf_deliveries", title, findings, examined=sum(record.deliveries for record in records))

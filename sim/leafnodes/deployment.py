@@ -13,6 +13,7 @@ from refjs.engine.events import Announced
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 from refjs.wire import client as wire
 from refjs.wire.client import ClientParser, MsgReceived, PingReceived
+from sim.checkers.verdict import Finding, violation
 from sim.histories.history import History
 from sim.histories.records import CrossingsChecked, Quieted
 from sim.leafnodes.deliveries import DeliveryChecker, Published, Subscriber
@@ -89,7 +90,7 @@ class LeafDeployment:
     ) -> None:
         if actions:
             raise BadPlanError("this scenario has its own clients; remove the clients from the plan")
-        self.checker = DeliveryChecker()
+        self.checker = DeliveryChecker(lambda: world.now)
         self._world = world
         self._history = history
         self._rng = world.stream("clients")
@@ -148,14 +149,19 @@ class LeafDeployment:
 
     def observe(self) -> None:
         """Record the violations, including false loop errors and interest that has outlived its subscribers."""
-        findings: list[str] = []
+        findings: list[Finding] = []
+        now = self._world.now
         for name, server in self._servers.items():
             if any(ERROR_TEXT in line for line in server.log):
-                findings.append(f"{name} reported a loop, but the servers form a tree")
+                expected, actual = "no loop because the servers form a tree", f"{name} had reported a loop"
+                findings.append(violation(now, f"leaf node connection of {name}", expected=expected, actual=actual))
             if self._has_recovered and server.node is not None:
                 account = server.node.broker.accounts.default
                 left = [subject for subject in _SUBJECTS if account.has_interest(subject.encode())]
-                findings += [f"{name} still has interest in {subject}, which has no subscriber" for subject in left]
+                expected, actual = "no interest without a subscriber", f"{name} still had interest"
+                findings += [
+                    violation(now, f"unsubscribe from {each}", expected=expected, actual=actual) for each in left
+                ]
         findings += self.checker.violations[:_FINDINGS_MAX]
         self._history.add(CrossingsChecked(self._world.now, self.checker.crossings, tuple(findings)))
 

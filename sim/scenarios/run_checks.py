@@ -10,7 +10,7 @@ from sim.checkers.catalogue import PROPERTY_IDS, check_history
 from sim.checkers.evidence import Bounds, Evidence, collect
 from sim.checkers.lost_messages import ELSEWHERE
 from sim.checkers.stale_reads import P15
-from sim.checkers.verdict import CheckResult, Kind, Verdict, conclude
+from sim.checkers.verdict import CheckResult, Finding, Kind, Verdict, conclude
 from sim.clients.administrator import FLOOR_EVERY_NS
 from sim.clients.puller import LATE_NS
 from sim.faults import MisdirectedWrites
@@ -70,7 +70,7 @@ def check_run(
         return CheckResult(failed)
     own = [_check_custom(history, checker) for checker in checkers]
     own += [
-        conclude(outcome, title, [ran.detail] if ran.outcome == outcome else [], examined=1, kind=kind)
+        conclude(outcome, title, [Finding(ran.detail)] if ran.outcome == outcome else [], examined=1, kind=kind)
         for ran in history.of(AppRan)
         for outcome, (title, kind) in _APPLICATION.items()
     ]
@@ -89,12 +89,12 @@ def _check_custom(history: History, checker: CustomChecker) -> Verdict:
         return found
     name = getattr(checker, "__name__", type(checker).__name__)
     title = (checker.__doc__ or name.replace("_", " ")).strip().partition("\n")[0].rstrip(".")
-    return conclude(name, title, [str(finding) for finding in found], examined=1)
+    return conclude(name, title, [Finding(str(finding)) for finding in found], examined=1)
 
 
 def _failure(failure: Failed) -> Verdict:
     title, kind = _RUNS[failure.what]
-    return conclude(failure.what, title, list(failure.findings), examined=1, kind=kind)
+    return conclude(failure.what, title, list(map(Finding, failure.findings)), examined=1, kind=kind)
 
 
 def _check_with_plan(history: History, properties: Iterable[str]) -> CheckResult:

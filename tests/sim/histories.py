@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable
 from typing import TypeAlias
 
 from sim.checkers.catalogue import check_history
-from sim.checkers.verdict import Kind, Verdict
+from sim.checkers.verdict import FINDINGS_SHOWN, Kind, Verdict
 from sim.histories.history import History
 from sim.histories.records import (
     Action,
@@ -75,7 +76,15 @@ def history(*records: Record | Iterable[Record]) -> History:
 
 def verdict(property_id: str, *records: Record | Iterable[Record]) -> Verdict:
     """The one verdict on a history of ``records``."""
-    return check_history(history(*records), properties=[property_id]).verdicts[0]
+    (found,) = check_history(history(*records), properties=[property_id]).verdicts
+    assert unexplained(found) == []
+    return found
+
+
+def unexplained(found: Verdict) -> list[str]:
+    """The violations that do not name a request, the expected result, a time and the actual result."""
+    form = re.compile(r"\S.*: expected \S.*, but at \d+\.\d{3} s, \S.*", re.DOTALL)
+    return [finding for finding in found.findings[:FINDINGS_SHOWN] if not form.fullmatch(finding)]
 
 
 def quiet(at: int, ended: int) -> list[Record]:

@@ -66,8 +66,8 @@ def _echo_interest(patch: pytest.MonkeyPatch) -> None:
     [
         (_route_messages_of_the_hub, "twice"),
         (_forget_the_origin_of_messages, "twice"),
-        (_keep_the_interest_of_peers, "still has interest"),
-        (_hide_the_interest_of_peers, "did not receive"),
+        (_keep_the_interest_of_peers, "still had interest"),
+        (_hide_the_interest_of_peers, "had not received"),
         (_echo_interest, "reported a loop"),
     ],
 )
@@ -88,7 +88,7 @@ def test_only_a_new_hub_connection_excuses_a_duplicate(
     cluster: str, queue: str, second_connection: int, *, is_allowed: bool
 ) -> None:
     """The exception covers neither queue groups nor messages from the subscriber's own cluster."""
-    checker, subscriber = DeliveryChecker(), Subscriber("n4", cluster, 0, "a", queue)
+    checker, subscriber = DeliveryChecker(lambda: 0), Subscriber("n4", cluster, 0, "a", queue)
     message = checker.publish("n1", "hub", "a")
     checker.deliver(message.number, subscriber, 1)
     checker.deliver(message.number, subscriber, second_connection)

@@ -105,8 +105,8 @@ class Auditor:
         stored = {entry.index: _facts_of_entry(entry) for entry in found.entries}
         first = log.base_index + 1 if found.snapshot is None else max(log.base_index, found.snapshot.index) + 1
         held = {entry.index: _facts_of_entry(entry) for entry in log.slice(first, log.last_index)}
-        here = {"damage": "", "ballot": state.hard_state, "log": tuple(held.items())}
-        there = {"damage": found.damage, "ballot": found.hard_state}
+        here = {"damage": "", "term and vote": state.hard_state, "log": tuple(held.items())}
+        there = {"damage": found.damage, "term and vote": found.hard_state}
         there["log"] = tuple([(index, facts) for index, facts in stored.items() if index >= first])
         self._compare(server, group, log.last_index, here, "its disk", there)
         if live is not None and here["log"] == there["log"] and not found.damage:
@@ -233,11 +233,11 @@ def facts_of(state: Replica | JetStream) -> Facts:
     """Return the fields of a replica or of the metadata, without the messages, which the state digests cover."""
     if isinstance(state, JetStream):
         return _facts_of_streams(state.assignments())
-    facts: dict[str, object] = {"revision": state.revision, "refilling": state.restoring}
+    facts: dict[str, object] = {"revision": state.revision, "restore flag": state.restoring}
     facts |= _facts_of_stream(state.stream)
     for key in (MIRROR, *map(source_key, state.stream.config.sources or ())):
         copied = state.positions.find(key)
-        facts[f"place in the origin {key}".strip()] = None if copied is None else (copied.seq, copied.identity)
+        facts[f"position in the origin {key}".strip()] = None if copied is None else (copied.seq, copied.identity)
     for name, consumer in state.consumers.items():
         facts |= {f"{field} of {name}": value for field, value in _facts_of_consumer(consumer).items()}
     return facts
@@ -269,16 +269,14 @@ def _facts_of_consumer(consumer: Consumer) -> Facts:
         "time": consumer.timestamp,
         "revision": consumer.revision,
         "next sequence": consumer.next_seq,
-        "first messages": tuple(consumer.first),
+        "last_per_subject backlog": tuple(consumer.first),
         "last delivery": _position(consumer.delivered),
         "ack floor": _position(consumer.ack_floor),
-        "messages to come": consumer.num_pending,
-        "unanswered deliveries": tuple(
-            [(seq, each.consumer_seq, each.deadline) for seq, each in consumer.pending.items()]
-        ),
-        "deliveries that are due again": tuple(consumer.pending.due()),
+        "num_pending": consumer.num_pending,
+        "pending acks": tuple([(seq, each.consumer_seq, each.deadline) for seq, each in consumer.pending.items()]),
+        "redelivery queue": tuple(consumer.pending.due()),
         "delivery counts": tuple(sorted(consumer.deliveries.items())),
-        "messages given up": tuple(sorted(consumer.exhausted)),
+        "messages at max_deliver": tuple(sorted(consumer.exhausted)),
     }
 
 

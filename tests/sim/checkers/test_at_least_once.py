@@ -87,5 +87,5 @@ def test_a_delivery_before_the_confirmed_ack_is_not_called_a_redelivery() -> Non
 
     (finding,) = verdict("C6", *first, again).findings
 
-    assert finding.endswith("redelivered at 4.000 s")
+    assert finding.endswith("at 4.000 s, the message was redelivered")
     assert breaks(verdict("C6", *first, got(2, 4 * SECOND, number=1)), Kind.SAFETY, "consumer sequence 1", "3.000 s")

@@ -87,7 +87,7 @@ class TestLinearizableAppends:
 
     def test_an_append_after_an_acknowledged_one_stands_after_it(self) -> None:
         """An append that began after another's acknowledgement breaks P1 with a lower sequence."""
-        assert breaks(verdict("P1", acked(1, 2, 0, 10), acked(2, 1, 11, 15)), Kind.SAFETY, "v2", "v1", "1 < 2")
+        assert breaks(verdict("P1", acked(1, 2, 0, 10), acked(2, 1, 11, 15)), Kind.SAFETY, "v2", "v1", "above 2")
 
     def test_the_violation_may_span_other_appends(self) -> None:
         """The earliest completion counts, not the neighbour's."""
@@ -106,7 +106,7 @@ class TestLinearizableAppends:
         """An acknowledgement as a duplicate that nothing can have preceded breaks P1."""
         alone = acked(1, 1, 0, 10, message_id="a", duplicate=True)
 
-        assert breaks(verdict("P1", alone), Kind.SAFETY, "duplicate before any original")
+        assert breaks(verdict("P1", alone), Kind.SAFETY, "no original could have")
         assert verdict("P1", unknown(2, 0, message_id="a"), alone).ok
 
 
@@ -125,7 +125,10 @@ class TestSequences:
         """Sequences that do not grow along a server's log break P2."""
         stored = holds("n1", (2, "v2"), (1, "v1"))
         assert breaks(
-            verdict("P2", acked(1, 1, 0, 1), acked(2, 2, 0, 1), stored), Kind.SAFETY, "1 out of order, after sequence 2"
+            verdict("P2", acked(1, 1, 0, 1), acked(2, 2, 0, 1), stored),
+            Kind.SAFETY,
+            "after 2",
+            "1 followed out of order",
         )
 
     def test_sequence_zero_is_found(self) -> None:
@@ -193,7 +196,7 @@ class TestNoPhantoms:
         """Two copies of what was sent once break P4; each of two publishes with one value may be stored."""
         twice = holds("n1", (1, "v"), (2, "v"))
 
-        assert breaks(verdict("P4", acked(1, 1, 0, 1, message_id="v"), twice), Kind.SAFETY, "holds v 2 times")
+        assert breaks(verdict("P4", acked(1, 1, 0, 1, message_id="v"), twice), Kind.SAFETY, "n1 held 2 copies")
         assert verdict("P4", acked(1, 1, 0, 1, message_id="v"), acked(2, 2, 2, 3, message_id="v"), twice).ok
 
     def test_a_refused_publish_must_not_be_stored(self) -> None:
@@ -212,12 +215,12 @@ class TestDeduplicated:
     def test_two_sequences_for_one_id_are_found(self) -> None:
         """One ID acknowledged with two sequences breaks P6."""
         two = acked(1, 4, 0, 1, message_id="a"), acked(2, 5, 2, 3, message_id="a")
-        assert breaks(verdict("P6", *two), Kind.SAFETY, "several sequences")
+        assert breaks(verdict("P6", *two), Kind.SAFETY, "it got sequence 5")
 
     def test_a_duplicate_acknowledged_as_new_is_found(self) -> None:
         """One ID acknowledged twice as new breaks P6."""
         two = acked(1, 4, 0, 1, message_id="a"), acked(2, 4, 2, 3, message_id="a")
-        assert breaks(verdict("P6", *two), Kind.SAFETY, "as new more than once")
+        assert breaks(verdict("P6", *two), Kind.SAFETY, "acknowledged as new")
 
     def test_a_message_stored_twice_is_found(self) -> None:
         """One ID stored twice breaks P6, whatever the acknowledgements said."""
@@ -258,7 +261,7 @@ class TestConsumers:
     def test_a_floor_that_moves_back_is_found(self) -> None:
         """An ack floor below an earlier one of the same server breaks C3."""
         assert breaks(
-            verdict("C3", delivered(1, 1), floor(2, 1), floor(3, 0)), Kind.SAFETY, "ack floor 0", "already reported 1"
+            verdict("C3", delivered(1, 1), floor(2, 1), floor(3, 0)), Kind.SAFETY, "ack floor 0", "at least 1"
         )
 
     def test_a_floor_over_an_undelivered_message_is_found(self) -> None:
@@ -292,7 +295,7 @@ class TestConsumers:
 
         assert verdict("C5", old, new, pull, over, late).ok
         assert breaks(
-            verdict("C5", new, pull, over, late), Kind.SAFETY, "pull 1 of c1 ended", "Leadership Change", "v1"
+            verdict("C5", new, pull, over, late), Kind.SAFETY, "request 1 to S/worker by c1", "Leadership Change", "v1"
         )
         assert not verdict("C5", old, Marked(3, Mark.DEPOSED, "n1", "$G/S-Wxh6ve17", 1), new, pull, over, late).ok
         assert not verdict("C5", old, new, pull, PullEnded(7, "c1", 1, "408 Request Timeout"), late).ok
@@ -316,7 +319,7 @@ class TestReplicas:
     def test_unequal_messages_are_divergence(self) -> None:
         """Replicas of equal length that hold different messages break R11 as safety."""
         found = verdict("R11", holds("n1", (1, "a")), holds("n2", (1, "b")))
-        assert breaks(found, Kind.SAFETY, "part at sequence 1", "a", "b")
+        assert breaks(found, Kind.SAFETY, "a at sequence 1", "b at sequence 1")
 
     def test_unequal_digests_are_divergence(self) -> None:
         """Equal messages with unequal digests break R11 too: state is more than messages."""
@@ -326,10 +329,10 @@ class TestReplicas:
         """A replica that lags, or holds nothing, breaks L2 and not R11."""
         assert verdict("R11", holds("n1", (1, "a")), holds("n2")).ok
         assert breaks(
-            verdict("L2", holds("n1", (1, "a")), holds("n2")), Kind.LIVENESS, "n2 is at sequence 0 of S", "n1 is at 1"
+            verdict("L2", holds("n1", (1, "a")), holds("n2")), Kind.LIVENESS, "n2 was at sequence 0", "1 as on n1"
         )
         both = Placed(100, "S", ("n1", "n2"))
-        assert breaks(verdict("L2", holds("n1", (1, "a")), both), Kind.LIVENESS, "n2 is at sequence 0 of S")
+        assert breaks(verdict("L2", holds("n1", (1, "a")), both), Kind.LIVENESS, "n2 was at sequence 0")
 
     def test_a_server_that_is_down_is_not_asked(self) -> None:
         """A server that was killed and did not start again is left out."""
@@ -350,9 +353,9 @@ class TestLeaders:
         """A group whose leader died and was not replaced in time breaks L1."""
         dead = [led(1, "n1", 1), Marked(2, Mark.KILLED, "n1")]
 
-        assert breaks(verdict("L1", *dead, quiet(10, 60 * SECOND)), Kind.LIVENESS, "g has no leader")
+        assert breaks(verdict("L1", *dead, quiet(10, 60 * SECOND)), Kind.LIVENESS, "g had no leader")
         assert breaks(
-            verdict("L1", *dead, led(30 * SECOND, "n2", 2), quiet(10, 60 * SECOND)), Kind.LIVENESS, "g has no"
+            verdict("L1", *dead, led(30 * SECOND, "n2", 2), quiet(10, 60 * SECOND)), Kind.LIVENESS, "g had no"
         )
         assert verdict("L1", *dead, led(12 * SECOND, "n2", 2), quiet(10, 60 * SECOND)).ok
 
@@ -365,9 +368,9 @@ class TestLeaders:
 
         assert verdict("L1", *late).ok
         assert verdict("L4", *late).ok
-        assert breaks(verdict("L1", *late[:2], led(34 * SECOND, "n2", 2)), Kind.LIVENESS, "g has no leader at 33.0")
-        assert breaks(verdict("L4", *late[:2], led(34 * SECOND, "n2", 2)), Kind.LIVENESS, "n2 became leader of g")
-        assert breaks(verdict("L1", late[0], led(20 * SECOND, "n1", 2, group=META)), Kind.LIVENESS, f"{META} has no")
+        assert breaks(verdict("L1", *late[:2], led(34 * SECOND, "n2", 2)), Kind.LIVENESS, "33.000 s, g had no leader")
+        assert breaks(verdict("L4", *late[:2], led(34 * SECOND, "n2", 2)), Kind.LIVENESS, "n2 became leader")
+        assert breaks(verdict("L1", late[0], led(20 * SECOND, "n1", 2, group=META)), Kind.LIVENESS, f"{META} had no")
 
     def test_a_deposed_leader_is_none(self) -> None:
         """A server that was deposed leads no more."""
@@ -403,7 +406,7 @@ class TestLeaders:
     def test_a_publish_that_waits_for_ever_is_found(self) -> None:
         """A client that began before the heal, and still waits long after it, breaks L3; one that went on does not."""
         waiting = Invoked(5, "p1", 1, "S", "v1")
-        assert breaks(verdict("L3", waiting, quiet(10, 60 * SECOND)), Kind.LIVENESS, "v1", "never got a response")
+        assert breaks(verdict("L3", waiting, quiet(10, 60 * SECOND)), Kind.LIVENESS, "v1", "ended without a response")
         assert verdict("L3", waiting, acked(2, 1, 6, 7), quiet(10, 60 * SECOND)).ok
         assert verdict("L3", unknown(1, 5), quiet(10, 60 * SECOND)).ok
         assert verdict("L3", waiting, quiet(10, 20 * SECOND)).ok, "it had no time to find the new leader"
@@ -426,7 +429,7 @@ class TestCommits:
         counted = Logged(late, "n1", "g", 9, 1, 7, committed=True, voters=servers, durable=("n1",))
 
         assert verdict("R8", lost, counted).ok
-        assert breaks(verdict("R8", lost, back, counted), Kind.SAFETY, "3 voters (durable on: n1)")
+        assert breaks(verdict("R8", lost, back, counted), Kind.SAFETY, "3 voters", "durable on n1")
 
     def test_who_left_a_group_has_forgotten_its_vote_there(self) -> None:
         """It joins anew with an empty log; in its other groups it stays bound."""
@@ -436,7 +439,7 @@ class TestCommits:
         assert breaks(
             verdict("R6", votes[0], Marked(5, Mark.LEFT, "n5", "h"), votes[1]),
             Kind.SAFETY,
-            "in term 3, but had already voted for n4",
+            "the vote for n4 in term 3",
         )
 
     def test_a_server_may_leave_in_the_moment_in_which_it_learns_much(self) -> None:
@@ -447,9 +450,7 @@ class TestCommits:
         before, after = (Logged(at, "n1", "g", index, 1, 7, committed=True) for at, index in ((5, 338), (9, 256)))
 
         assert verdict("R7", before, Marked(5, Mark.LEFT, "n1", "g"), after).ok
-        assert breaks(
-            verdict("R7", Marked(5, Mark.STARTED, "n1"), before, after), Kind.SAFETY, "index 256", "decreased"
-        )
+        assert breaks(verdict("R7", Marked(5, Mark.STARTED, "n1"), before, after), Kind.SAFETY, "decreased to 256")
 
 
 class TestMembers:
@@ -467,7 +468,9 @@ class TestMembers:
         ]
 
         assert verdict("R9", counted).ok
-        assert breaks(verdict("R9", counted[0], counted[2]), Kind.SAFETY, "to n1, n2, n3 at", "two disjoint majorities")
+        assert breaks(
+            verdict("R9", counted[0], counted[2]), Kind.SAFETY, "became n1, n2, n3,", "two disjoint majorities"
+        )
 
     def test_members_that_are_gone_decide_nothing(self) -> None:
         """Where most of them are, the operator lets the rest go on with others."""
@@ -493,7 +496,7 @@ class TestPlacement:
 
         assert verdict("M3", early, last, placed).ok
         answered = Completed(6, "admin", 901, Outcome.OK)
-        assert breaks(verdict("M3", early, answered, last, placed), Kind.SAFETY, "S is assigned to n1", "3 replicas")
+        assert breaks(verdict("M3", early, answered, last, placed), Kind.SAFETY, "S was assigned to n1", "3 replicas")
         assert verdict("M3", early, replace(answered, attempts=2), last, placed).ok
 
 

@@ -152,7 +152,12 @@ WAITED: Final = [
 ]
 
 CASES: Final = (
-    Case("P1", [acked(1, 2, 0, 10), acked(2, 1, 5, 15)], [acked(1, 2, 0, 10), acked(2, 1, 11, 15)], ("1 < 2",)),
+    Case(
+        "P1",
+        [acked(1, 2, 0, 10), acked(2, 1, 5, 15)],
+        [acked(1, 2, 0, 10), acked(2, 1, 11, 15)],
+        ("a sequence above 2", "got sequence 1"),
+    ),
     Case("P2", [acked(1, 7, 0, 1)], [acked(1, 7, 0, 1), acked(2, 7, 2, 3)], ("sequence 7", "v1", "v2")),
     Case(
         "P3",
@@ -161,43 +166,43 @@ CASES: Final = (
         ("lost on every server (prefix)", "v1"),
     ),
     Case("P4", [unknown(1, 0), holds("n1", (1, "v1"))], [holds("n1", (1, "ghost"))], ("ghost", "no client published")),
-    Case("P5", [sent(1, 1), sent(2, 2)], [sent(1, 2), sent(2, 1)], ("v2", "was sent on p1#1 after v1")),
+    Case("P5", [sent(1, 1), sent(2, 2)], [sent(1, 2), sent(2, 1)], ("v2", "was sent on p1#1 after publish v1")),
     Case(
         "P6",
         [acked(1, 4, 0, 1, message_id="a"), acked(2, 4, 2, 3, message_id="a", duplicate=True)],
         [acked(1, 4, 0, 1, message_id="a"), acked(2, 5, 2, 3, message_id="a")],
-        ("one message ID was acknowledged with several sequences",),
+        ("the same message ID", "it got sequence 5"),
     ),
     Case(
         "P7",
         [published(1, 1, 0, subject="a", expects=0), published(2, 2, 2, subject="a", expects=1)],
         [published(1, 1, 0, subject="a", expects=0), published(2, 2, 2, subject="a", expects=0)],
-        ("v2", "expected last sequence 0", "stored after v1"),
+        ("v2", "last sequence is 0", "stored after publish v1"),
     ),
     Case(
         "P8",
         [created("S", terms=StreamTerms(max_msgs=2)), sized(1, 2, 2)],
         [created("S", terms=StreamTerms(max_msgs=2)), sized(1, 3, 3)],
-        ("n1 held 3 messages of S", "the limit is 2"),
+        ("S on n1", "at most 2 messages", "it had 3"),
     ),
-    Case("P9", [sized(1, 3, 2, deleted=1)], [sized(1, 3, 2)], ("2 messages and 0 gaps do not add up to 3 sequences",)),
+    Case("P9", [sized(1, 3, 2, deleted=1)], [sized(1, 3, 2)], ("add up to 3 sequences", "2 messages and 0 gaps")),
     Case(
         "P10",
         [batched(1, 1), batched(2, 2), holds("n1", (1, "v1"), (2, "v2"))],
         [batched(1, 1), batched(2, 2), holds("n1", (1, "v1"))],
-        ("n1 holds 1 of the 2 messages of batch b", "v2"),
+        ("batch b of 2 messages", "n1 held 1 of them", "v2"),
     ),
     Case(
         "P11",
         [acked(1, 1, 0, 1), requested(Action.PURGE, "S", 5), holds("n1")],
         [acked(1, 1, 0, 1), requested(Action.PURGE, "S", 5), holds("n1", (1, "v1"))],
-        ("n1 still holds v1", "purge S"),
+        ("n1 still held v1", "purge S"),
     ),
     Case(
         "P12",
         [Copies(9, "M", "S", is_mirror=True), holds("n1", (1, "a")), Observed(9, "n1", "M", 1, "", ((1, "a"),))],
         [Copies(9, "M", "S", is_mirror=True), holds("n1", (1, "a")), Observed(9, "n1", "M", 1, "", ((1, "b"),))],
-        ("M on n1 has b at sequence 1, but S has a",),
+        ("M on n1", "has b at sequence 1, but S has a"),
     ),
     Case(
         "P13", [given(1, 5, stored=3), given(2, 6, stored=3)], [given(1, 5, stored=3), given(2, 6, stored=2)], ("v2",)
@@ -206,32 +211,32 @@ CASES: Final = (
         "P14",
         [TWO, told(2, 5)],
         [TWO, told(1, 5)],
-        ("n1 reported to i1", "1 messages; expected 2"),
+        ("stream S by i1", "a message count of 2", "n1 reported 1"),
     ),
     Case(
         "P15",
         [led(0, "n1", 1, group="G/S-1"), published(1, 1, 2, subject="a"), read(5, 1)],
         [led(0, "n1", 1, group="G/S-1"), published(1, 1, 2, subject="a"), read(5, 0)],
-        ("a read by c1 that found nothing", "should have seen v1"),
+        ("by c1", "the value of publish v1", "found nothing"),
     ),
     Case(
         "P16",
         [LeaksChecked(9, "n1")],
         [LeaksChecked(9, "n1", ("the file a",))],
-        ("n1 has not released the file a",),
+        ("n1", "held the file a"),
         Kind.LIVENESS,
     ),
     Case(
         "C1",
         [got(2, 5, number=2), got(1, 6, number=1)],
         [got(2, 5, number=1), got(1, 6, number=2)],
-        ("delivered v1", "after v2"),
+        ("delivery of v1", "after v2"),
     ),
     Case(
         "C2",
         [got(1, 5, number=1), got(1, 6, number=3, delivery=3)],
         [got(1, 5, number=1), got(1, 6, number=2, delivery=3)],
-        ("delivery 3", "after v1", "delivery 1"),
+        ("delivery count 2 after v1", "count was 3"),
     ),
     Case(
         "C3",
@@ -244,7 +249,7 @@ CASES: Final = (
         "C5",
         [Pulled(0, "c1", CONSUMER, 1, 1), got(1, 1, pull=1), PullEnded(2, "c1", 1, "408 Request Timeout")],
         [Pulled(0, "c1", CONSUMER, 1, 2), PullEnded(2, "c1", 1, "408 Request Timeout"), got(1, 3, pull=1)],
-        ("pull 1 of c1 ended", "408", "v1"),
+        ("pull request 1 to S/worker by c1", "408", "v1"),
     ),
     Case("C6", [got(1, 1), done(1, 2)], [got(1, 1), done(1, 2), got(1, 9, delivery=2)], ("sequence 1", "redelivered")),
     Case(
@@ -254,19 +259,19 @@ CASES: Final = (
             *(SILENT, acked(1, 1, 0, 1), acked(2, 2, 2, 3), acked(3, 3, 4, 5)),
             *(got(1, 6), got(3, 7), holds("n1", (1, "v1"), (2, "v2"), (3, "v3"))),
         ],
-        ("received v3", "never received sequence 2"),
+        ("delivery of v3", "skipped sequence 2"),
     ),
     Case(
         "C8",
         [acked(1, 1, 0, 1), created(CONSUMER, at=5, terms=NEW), acked(2, 2, 8, 9), got(2, 10, number=1)],
         [acked(1, 1, 0, 1), created(CONSUMER, at=5, terms=NEW), acked(2, 2, 8, 9), got(1, 10, number=1)],
-        ("deliver policy new", "started with v1", "at least 2"),
+        ("deliver policy new", "started with sequence 1", "at least 2"),
     ),
     Case(
         "C9",
         [requested(Action.PAUSE, CONSUMER, 1), requested(Action.RESUME, CONSUMER, 5), acked(1, 1, 6, 7), got(1, 8)],
         [requested(Action.PAUSE, CONSUMER, 1), acked(1, 1, 4, 5), got(1, 8, number=1)],
-        ("was paused", "delivered v1"),
+        ("pause of S/worker", "received v1"),
     ),
     Case(
         "C10",
@@ -284,43 +289,43 @@ CASES: Final = (
             Pulled(4, "c1", CONSUMER, 1, 1),
             given(1, 5, pending=0),
         ],
-        ("delivered v1", "num_pending 0; expected 1"),
+        ("delivery of v1", "expected num_pending 1", "had num_pending 0"),
     ),
     Case(
         "C11",
         [created(CONSUMER), postponed(2 * SECOND), given(1, 4 * SECOND, delivery=2)],
         [created(CONSUMER), postponed(9 * SECOND), given(1, 4 * SECOND, delivery=2)],
-        ("delivered v1", "again at 4.000 s", "not due until 9.000 s"),
+        ("delivery of v1", "before 9.000 s", "at 4.000 s"),
     ),
     Case(
         "C12",
         [created(CONSUMER, terms=ConsumerTerms()), given(1, 5), done(1, 6), stands(9, unanswered=0, floor=1)],
         [created(CONSUMER, terms=ConsumerTerms()), given(1, 5), done(1, 6), stands(9, unanswered=1, floor=1)],
-        ("n1 reported to i1", "num_ack_pending 1; expected 0"),
+        ("by i1", "expected num_ack_pending 0", "n1 reported 1"),
     ),
     Case(
         "C13",
         [*WAITED, acked(1, 1, 49 * SECOND, 50 * SECOND), given(1, 50 * SECOND + 5), done(1, 50 * SECOND + 6)],
         [*WAITED, acked(1, 1, 49 * SECOND, 50 * SECOND)],
-        (f"a pull from {CONSUMER} expired at 53.000 s", "v1", "was available"),
+        (CONSUMER, "at 53.000 s, the request expired", "v1", "was available"),
     ),
     Case(
         "W1",
         [QUEUE, acked(1, 1, 2, 3), done(1, 5), Observed(9, "n1", "S", 1, "", ())],
         [QUEUE, acked(1, 1, 2, 3), Observed(9, "n1", "S", 1, "", ())],
-        ("n1 is missing v1", "no consumer has acknowledged"),
+        ("v1", "until a consumer acknowledges", "n1 was missing"),
     ),
     Case(
         "W2",
         [INTEREST, acked(1, 1, 2, 3), holds("n1", (1, "v1"))],
         [INTEREST, acked(1, 1, 2, 3), Observed(9, "n1", "S", 1, "", ())],
-        ("n1 is missing v1", f"{CONSUMER} has not acknowledged"),
+        ("v1", f"until {CONSUMER} acknowledges", "n1 was missing"),
     ),
     Case(
         "W3",
         [INTEREST, acked(1, 1, 2, 3), holds("n1", (1, "v1"))],
         [INTEREST, acked(1, 1, 2, 3), done(1, 5), holds("n1", (1, "v1"))],
-        ("n1 still holds v1", "every consumer acknowledged"),
+        ("n1 still held v1", "every consumer acknowledged"),
         Kind.LIVENESS,
     ),
     Case("R1", [led(1, "n1", 1), led(2, "n2", 2)], [led(1, "n1", 3), led(2, "n2", 3)], ("n1", "n2", "term 3")),
@@ -328,28 +333,38 @@ CASES: Final = (
         "R2",
         [CutBack(1, "n1", "g", 5, 3)],
         [CutBack(1, "n1", "g", 5, 3, leading=4)],
-        ("n1 led g in term 4 but truncated its log to index 5",),
+        ("n1 in g", "leader in term 4", "truncated its log to index 5"),
     ),
-    Case("R3", [log("n1", 9, 7), log("n2", 9, 7)], [log("n1", 9, 7), log("n2", 9, 8)], ("agree on entry 9",)),
+    Case(
+        "R3",
+        [log("n1", 9, 7), log("n2", 9, 7)],
+        [log("n1", 9, 7), log("n2", 9, 8)],
+        ("entry 9", "earlier entries differed"),
+    ),
     Case(
         "R4",
         [Elected(1, "n2", "g", 2, 9, 7, due=9, due_digest=7)],
         [Elected(1, "n2", "g", 2, 8, 6, due=9, due_digest=7)],
-        ("n2 became leader of g in term 2", "8 of 9 committed"),
+        ("g for term 2", "all 9 committed", "n2 became leader with only 8"),
     ),
     Case("R5", [log("n1", 9, 7), log("n2", 9, 7)], [log("n1", 9, 7), log("n2", 9, 8)], ("committed different",)),
     Case(
         "R6",
         [Voted(1, "n1", "g", 2, "n1"), Voted(2, "n1", "g", 3, "n2")],
         [Voted(1, "n1", "g", 2, "n1"), Voted(2, "n1", "g", 2, "n2")],
-        ("n1 in g", "voted for n2 in term 2, but had already voted for n1"),
+        ("n1 in g", "vote for n1 in term 2", "voted for n2"),
     ),
-    Case("R7", [CutBack(1, "n1", "g", 5, 5)], [CutBack(1, "n1", "g", 5, 6)], ("back to 5", "6 was committed")),
+    Case(
+        "R7",
+        [CutBack(1, "n1", "g", 5, 5)],
+        [CutBack(1, "n1", "g", 5, 6)],
+        ("up to index 6", "truncated its log to index 5"),
+    ),
     Case(
         "R8",
         [voters("n1", "n2", "n3", durable=("n1", "n3"))],
         [voters("n1", "n2", "n3", durable=("n3",))],
-        ("n1", "3 voters (durable on: n3)"),
+        ("n1", "3 voters", "durable on n3"),
     ),
     Case(
         "R9",
@@ -361,9 +376,14 @@ CASES: Final = (
         "R10",
         [Summed(1, "n1", "g", 5, "aa"), Summed(2, "n2", "g", 5, "aa", snapshot=True)],
         [Summed(1, "n1", "g", 5, "aa"), Summed(2, "n2", "g", 5, "bb", snapshot=True)],
-        ("g at index 5", "n1 (from the log)", "n2 (from a snapshot)"),
+        ("g at log index 5", "n1 (from the log)", "n2 (from a snapshot)"),
     ),
-    Case("R11", [holds("n1", (1, "a")), holds("n2")], [holds("n1", (1, "a")), holds("n2", (1, "b"))], ("part at",)),
+    Case(
+        "R11",
+        [holds("n1", (1, "a")), holds("n2")],
+        [holds("n1", (1, "a")), holds("n2", (1, "b"))],
+        ("a at sequence 1 as on n1", "n2 held b"),
+    ),
     Case(
         "R12",
         [Position(9, "n1", "S/w", 3, 2, 3), Position(9, "n1", "S/told-to-begin-with-5", 4, 4, 3, start=5)],
@@ -374,14 +394,19 @@ CASES: Final = (
         "R13",
         [Voted(1, "n1", "g", 2, "n1")],
         [Voted(1, "n1", "g", 2, "n1"), Promised(1, "n1", "g", "vote", 2, 1)],
-        ("n1 in g", "vote for term 2", "only term 1 was durable"),
+        ("n1 in g", "term 2 to be durable", "only up to term 1"),
     ),
-    Case("M1", [created("S"), Listed(9, "n1", ("S",))], [created("S"), Listed(9, "n1", ())], ("n1 knows nothing of",)),
+    Case(
+        "M1",
+        [created("S"), Listed(9, "n1", ("S",))],
+        [created("S"), Listed(9, "n1", ())],
+        ("create stream S", "n1 did not list"),
+    ),
     Case(
         "M2",
         [created("S"), created("S", operation=901)],
         [created("S"), created("S", operation=901, terms=StreamTerms(max_msgs=5))],
-        ("different configurations", "create stream S"),
+        ("different configuration", "create stream S"),
     ),
     Case(
         "M3",
@@ -397,7 +422,7 @@ CASES: Final = (
             told(0, 50 * SECOND, SMALL),
         ],
         [created("S", terms=SMALL), quiet(10, 60 * SECOND), told(0, 50 * SECOND, StreamTerms())],
-        ("n1 reported to i1", "but the request was for", "max_msgs=5"),
+        ("by i1", "requested max_msgs 5", "n1 reported max_msgs -1"),
     ),
     Case(
         "M5",
@@ -406,53 +431,53 @@ CASES: Final = (
             quiet(10, 60 * SECOND),
             VectorPlayed(55 * SECOND, "x1", "STR-DUP-001/1", 50 * SECOND, "", "steps[2]", "2 at json.seq", "3"),
         ],
-        ("STR-DUP-001/1, which x1 started", "steps[2]", "expected 2 at json.seq, got 3"),
+        ("steps[2] of STR-DUP-001/1", "expected 2 at json.seq", "got 3"),
     ),
     Case(
         "M6",
         [requested(Action.DELETE_CONSUMER, CONSUMER, 4), Listed(9, "n1", ("S",))],
         [requested(Action.DELETE_CONSUMER, CONSUMER, 4), Listed(9, "n1", ("S", CONSUMER))],
-        (f"n1 still lists {CONSUMER}", "delete consumer"),
+        (f"delete consumer {CONSUMER}", "n1 still listed"),
     ),
     Case(
         "M7",
         [requested(Action.PURGE, "S", 1)],
         [requested(Action.PURGE, "S", 1), Reanswered(3, "admin", "{}")],
-        ("admin got a second response to one request", "{}"),
+        ("by admin", "a second response", "{}"),
     ),
     Case(
         "L1",
         [led(1, "n1", 1), quiet(10, 60 * SECOND)],
         [led(1, "n1", 1), Marked(2, Mark.KILLED, "n1"), quiet(10, 60 * SECOND)],
-        ("g has no leader",),
+        ("g had no leader",),
         Kind.LIVENESS,
     ),
     Case(
         "L2",
         [holds("n1"), holds("n2")],
         [holds("n1", (1, "a")), holds("n2")],
-        ("n2 is at sequence 0 of S",),
+        ("S on n2", "n2 was at sequence 0"),
         Kind.LIVENESS,
     ),
     Case(
         "L3",
         [quiet(10, 60 * SECOND), acked(1, 1, 50 * SECOND, 51 * SECOND), *outrun(2, 52 * SECOND)],
         [quiet(10, 60 * SECOND), unknown(1, 50 * SECOND)],
-        ("v1", "was not acknowledged"),
+        ("v1", "without a response"),
         Kind.LIVENESS,
     ),
     Case(
         "L4",
         [led(1, "n1", 1), quiet(10, 60 * SECOND)],
         [quiet(10, 60 * SECOND), led(50 * SECOND, "n2", 9)],
-        ("n2 became leader of g in term 9",),
+        ("g for term 9", "n2 became leader"),
         Kind.LIVENESS,
     ),
     Case(
         "L5",
         [Marked(1, Mark.WIPED, "n2"), Marked(2, Mark.STARTED, "n2"), holds("n1", (1, "a")), holds("n2", (1, "a"))],
         [Marked(1, Mark.WIPED, "n2"), Marked(2, Mark.STARTED, "n2"), holds("n1", (1, "a")), holds("n2")],
-        ("n2 is at sequence 0 of S", "its disk was lost"),
+        ("S on n2", "lost its disk", "at sequence 0"),
         Kind.LIVENESS,
     ),
 )
@@ -473,10 +498,13 @@ def test_what_no_digest_shows_is_judged_too() -> None:
     found = Unequal(1, "n1", "g", 5, "ack floor of c", "3", "2")
 
     assert verdict("R10", found).findings == (
-        "n1 has 3 as the ack floor of c of g at index 5, but its own snapshot restores 2",
+        (
+            "ack floor of c in g at log index 5: expected 3 as in the memory of n1, "
+            "but at 0.000 s, its own snapshot restored 2"
+        ),
     )
     assert verdict("R10", replace(found, other="n2")).findings == (
-        "n1 has 3 as the ack floor of c of g at index 5, but n2 has 2",
+        "ack floor of c in g at log index 5: expected 2 as on n2, but at 0.000 s, n1 had 3",
     )
 
 
@@ -490,7 +518,10 @@ def test_no_message_is_told_of_that_is_too_old() -> None:
 
     assert findings(46 * SECOND) == ()
     assert findings(44 * SECOND) == (
-        "n1 reported to i1 at 50.000 s that the first message in S was stored at 44.000 s, but max_age is 3.000 s",
+        (
+            "info request for stream S by i1 (sent at 50.000 s): expected no message older than the max_age of "
+            "3.000 s, but at 50.000 s, n1 reported a first message from 44.000 s"
+        ),
     )
 
 
@@ -500,7 +531,7 @@ def test_pulls_that_wait_are_counted() -> None:
 
     assert verdict("C5", *WAITED, reported[1]).ok
     assert verdict("C5", *WAITED, reported[0]).findings == (
-        f"n1 reported at 52.000 s that {CONSUMER} had 0 waiting pulls; expected at least 1",
+        f"info request for consumer {CONSUMER}: expected at least 1 waiting pull, but at 52.000 s, n1 reported 0",
     )
 
 
@@ -511,7 +542,10 @@ def test_what_is_due_again_comes_in_time() -> None:
 
     assert verdict("C13", *WAITED, *delivered, again, done(1, 51 * SECOND + 10)).ok
     assert verdict("C13", *WAITED, *delivered).findings == (
-        f"a pull from {CONSUMER} expired at 53.000 s, although v1 (1) had been due for redelivery since 51.000 s",
+        (
+            f"pull request to {CONSUMER}: expected a message because v1 (sequence 1) had been due "
+            "for redelivery since 51.000 s, but at 53.000 s, the request expired"
+        ),
     )
 
 
@@ -526,7 +560,10 @@ def test_a_pull_is_ended_in_time() -> None:
 
     assert findings(PullEnded(53 * SECOND, "c1", 1, "408 Request Timeout")) == ()
     assert findings() == (
-        "pull 1 of c1 from S/worker at 50.000 s never got a final status and received only 1 of 2 messages",
+        (
+            "pull request 1 to S/worker by c1 (sent at 50.000 s): expected 2 messages or a final status, "
+            "but at 54.000 s, the client gave up with 1 message and no status"
+        ),
     )
 
 
@@ -540,7 +577,12 @@ def test_a_client_that_asks_is_told_where_a_consumer_stands() -> None:
         return check_history(whole, properties=["L3"], bounds=Bounds(floor_ns=2 * SECOND)).verdicts[0].findings
 
     assert findings(killed) == ()
-    assert findings() == (f"info requests for {CONSUMER} got no response from 2.000 s to 9.000 s",)
+    assert findings() == (
+        (
+            f"info requests for consumer {CONSUMER}: expected a response every 2.000 s, "
+            "but at 9.000 s, there had been no response since 2.000 s"
+        ),
+    )
 
 
 def test_no_property_is_without_a_case() -> None:
@@ -553,4 +595,4 @@ def test_two_histories_of_one_seed_are_compared() -> None:
     one, other = history(acked(1, 1, 0, 1)), history(acked(1, 2, 0, 1))
 
     assert one_history(one, one).ok
-    assert "diverge at record 3" in one_history(one, other).findings[0]
+    assert "record 3 of the second run" in one_history(one, other).findings[0]

@@ -337,7 +337,7 @@ def test_a_slow_consumer_need_not_have_come_to_the_end() -> None:
 
     findings = verdict("C4", *there, quiet(last // 2, last)).findings
 
-    assert [finding.split()[0] for finding in findings] == ["v1"]
+    assert [finding.split()[1] for finding in findings] == ["v1"]
     assert len(verdict("C4", *there, quiet(last // 2, 2 * last)).findings) > len(findings)
 
 

@@ -53,7 +53,9 @@ def test_a_purge_removes_all_but_what_it_was_to_keep() -> None:
     purge = purged(keep=2, subject="a")
 
     assert verdict("P11", *FIVE, purge, held(2, 3, 4, 5)).ok
-    assert breaks(verdict("P11", *FIVE, purge, held(1, 2, 3, 4, 5)), Kind.SAFETY, "n1 still holds v1", "kept only 2")
+    assert breaks(
+        verdict("P11", *FIVE, purge, held(1, 2, 3, 4, 5)), Kind.SAFETY, "n1 still held v1", "at most 2 earlier"
+    )
 
 
 def test_a_purge_ends_where_it_was_to() -> None:
@@ -83,7 +85,7 @@ def test_what_a_server_tells_goes_together() -> None:
 
     assert verdict("P8", good).ok
     assert breaks(
-        verdict("P8", bad), Kind.SAFETY, "n1 reported to i1", "5 messages on 2 subjects", "limit is 2 per subject"
+        verdict("P8", bad), Kind.SAFETY, "by i1", "n1 reported 5 messages on 2 subjects", "2 messages per subject"
     )
 
 
@@ -92,7 +94,7 @@ def test_the_same_messages_have_the_same_size() -> None:
     one, same, other = (Sized(9, server, "S", 1, 3, 3, size) for server, size in (("n1", 90), ("n2", 90), ("n2", 80)))
 
     assert verdict("P9", one, same).ok
-    assert breaks(verdict("P9", one, other), Kind.SAFETY, "S on n2", "80 bytes, but 90 on n1")
+    assert breaks(verdict("P9", one, other), Kind.SAFETY, "S on n2", "expected 90 bytes", "had 80 bytes")
 
 
 def test_what_is_too_old_goes() -> None:
@@ -104,7 +106,11 @@ def test_what_is_too_old_goes() -> None:
 
     assert verdict("P8", long, *FIVE, at_the_end, *calm).ok
     assert breaks(
-        verdict("P8", short, *FIVE, at_the_end, *calm), Kind.SAFETY, "n1 still holds v1", "max_age of S is 5.000 s"
+        verdict("P8", short, *FIVE, at_the_end, *calm),
+        Kind.SAFETY,
+        "v1",
+        "n1 still held",
+        "max_age of S, which is 5.000 s",
     )
 
 
@@ -115,8 +121,8 @@ def test_the_floor_follows_what_was_confirmed() -> None:
     reported = {name: ConsumerInfoSeen(11, "i1", CONSUMER, 10, "n1", *position) for name, position in stands.items()}
 
     assert verdict("C12", *begun, *done(1, 7), reported["good"]).ok
-    assert breaks(verdict("C12", *begun, *done(1, 7), reported["low"]), Kind.SAFETY, "ack floor 0", "up to sequence 1")
-    assert breaks(verdict("C12", *begun, *done(1, 7), reported["gone"]), Kind.SAFETY, "num_ack_pending 0", "expected 1")
+    assert breaks(verdict("C12", *begun, *done(1, 7), reported["low"]), Kind.SAFETY, "reported 0", "at least 1")
+    assert breaks(verdict("C12", *begun, *done(1, 7), reported["gone"]), Kind.SAFETY, "num_ack_pending 1", "reported 0")
 
 
 def test_what_was_given_up_holds_the_floor_back() -> None:
@@ -131,8 +137,8 @@ def test_what_was_given_up_holds_the_floor_back() -> None:
     assert verdict("C12", *begun, again, *late, reported[3]).ok
     assert verdict("C12", *begun, again, refused, *in_time, reported[3]).ok
     assert verdict("C12", *begun, clock, again, *in_time, reported[3]).ok
-    assert breaks(verdict("C12", *begun, again, *in_time, reported[3]), Kind.SAFETY, "ack floor 0", "up to sequence 2")
-    assert breaks(verdict("C12", *begun, *late, reported[2]), Kind.SAFETY, "ack floor 0", "up to sequence 2")
+    assert breaks(verdict("C12", *begun, again, *in_time, reported[3]), Kind.SAFETY, "reported 0", "at least 2")
+    assert breaks(verdict("C12", *begun, *late, reported[2]), Kind.SAFETY, "reported 0", "at least 2")
 
 
 def test_no_message_comes_more_often_than_it_may() -> None:
@@ -141,7 +147,7 @@ def test_no_message_comes_more_often_than_it_may() -> None:
     again = got(1, 9, number=2, delivery=2)
 
     assert verdict("C5", *terms, got(1, 5, number=1), again).ok
-    assert breaks(verdict("C5", *terms, again, got(1, 12, number=3, delivery=3)), Kind.SAFETY, "v1", "max_deliver is 2")
+    assert breaks(verdict("C5", *terms, again, got(1, 12, number=3, delivery=3)), Kind.SAFETY, "v1", "max_deliver 2")
 
 
 def test_a_stream_that_is_not_full_refuses_nothing() -> None:
@@ -163,7 +169,7 @@ def test_an_id_is_forgotten_in_time() -> None:
 
     assert verdict("P6", *terms, *first, *acked(2, 1, SECOND, SECOND + 1, message_id="a", duplicate=True)).ok
     late = acked(2, 1, 4 * SECOND, 4 * SECOND + 1, message_id="a", duplicate=True)
-    assert breaks(verdict("P6", *terms, *first, *late), Kind.SAFETY, "as a duplicate of a", "window had expired")
+    assert breaks(verdict("P6", *terms, *first, *late), Kind.SAFETY, "as a duplicate", "window of publish a")
 
 
 def test_interest_keeps_nothing_that_no_consumer_wanted() -> None:
@@ -174,7 +180,7 @@ def test_interest_keeps_nothing_that_no_consumer_wanted() -> None:
 
     assert verdict("W2", *stream, *consumer, *FIVE, *last, holds("n1", (4, "v4"), (6, "v9"))).ok
     early = verdict("W2", *stream, *consumer, *FIVE, *last, holds("n1", (1, "v1"), (4, "v4"), (6, "v9")))
-    assert breaks(early, Kind.SAFETY, "n1 holds v1", "no consumer of S was interested")
+    assert breaks(early, Kind.SAFETY, "v1", "n1 held it", "no consumer of S was interested")
 
 
 def test_a_leader_that_was_overtaken_answers_from_the_past() -> None:
@@ -201,7 +207,9 @@ def test_what_was_tried_twice_may_be_there_twice() -> None:
     reported = ConsumerInfoSeen(20, "i1", CONSUMER, 15, "n1", 1, 1, 1, 2)
 
     assert verdict("C10", *begun, Completed(9, "p1", 2, Outcome.OK, 3, attempts=2), reported).ok
-    assert breaks(verdict("C10", *begun, Completed(9, "p1", 2, Outcome.OK, 3), reported), Kind.SAFETY, "num_pending 2")
+    assert breaks(
+        verdict("C10", *begun, Completed(9, "p1", 2, Outcome.OK, 3), reported), Kind.SAFETY, "num_pending", "reported 2"
+    )
 
 
 def test_by_clocks_that_differ_no_conversation_is_judged() -> None:

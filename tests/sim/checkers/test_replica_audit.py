@@ -63,7 +63,7 @@ def test_servers_that_have_come_as_far_are_compared() -> None:
 @pytest.mark.parametrize(
     ("left_out", "field"),
     [
-        ("consumer.pending.queue(seq)", "deliveries that are due again of c"),
+        ("consumer.pending.queue(seq)", "redelivery queue of c"),
         ("consumer.timestamp = timestamp", "time of c"),
     ],
 )
@@ -156,7 +156,7 @@ def test_a_log_that_is_not_on_the_disk_is_found() -> None:
         result = run(scenario, 1).result
 
     (found,) = [each for each in result.verdicts if each.property_id == "R10"]
-    assert "its disk has ()" in found.findings[0]
+    assert "a restart from its disk restored ()" in found.findings[0]
 
 
 def test_a_state_that_a_start_would_not_bring_back_is_found() -> None:

@@ -25,5 +25,5 @@ def test_a_leader_without_a_quorum_is_objected_to_though_no_other_one_leads() ->
     hasty_leader = next(each for each in done.history.of(Elected) if each.lacks)
     findings = one_leader_a_term(collect(done.history)).findings
     finding = next(each for each in findings if "quorum" in each)
-    assert finding.startswith(f"{hasty_leader.server} became leader")
+    assert f"{hasty_leader.server} became leader" in finding
     assert finding.endswith("short of a quorum")

@@ -65,7 +65,7 @@ def test_an_only_copy_is_no_minority() -> None:
     (verdict,) = [each for each in run(SCENARIOS["chaos"], 5, plan).result.verdicts if not each.ok]
 
     assert (verdict.property_id, verdict.kind) == ("P3", Kind.ALLOWED_LOSS)
-    assert verdict.findings[0].startswith("2 acknowledged publishes of p1 are lost on every server (middle)")
+    assert verdict.findings[0].endswith("s, 2 acknowledged publishes of p1 are lost on every server (middle)")
 
 
 def test_the_atlas_says_why() -> None:

@@ -60,7 +60,8 @@ def test_what_was_lost_is_said() -> None:
     lines = told(history(acked(1, 1, 1, 2), acked(2, 2, 3, 4), holds("n1", (1, "v1"), (3, "x")), quiet(5, 6)))
 
     assert "1 acknowledged and lost" in lines[-2]
-    assert lines[-1].startswith("P3 is violated: 1 acknowledged publish of p1 is lost")
+    assert lines[-1].startswith("P3 is violated: publish v2 by p1")
+    assert "1 acknowledged publish of p1 is lost" in lines[-1]
 
 
 def test_what_got_no_answer_is_told_once() -> None:
