@@ -49,6 +49,8 @@ class Deviation(msgspec.Struct, frozen=True, kw_only=True):
     imitation: Imitation | None = None
     trace: Trace | None = None
     """The trace that failed, or from which the failed vector was generated."""
+    suspects: Sequence[Trace] = ()
+    """The traces that were running when the server crashed, if the crash could not be traced to one of them."""
     vector: str = ""
     """The ID of the failed vector."""
     test: Vector | None = None

@@ -75,6 +75,9 @@ def print_report(console: Console, report: Report, card: Scorecard, *, verbose: 
     console.print(printable(card.server), style="bold", soft_wrap=True)
     console.print(card.as_table())
     console.print(card.summary, style="bold", soft_wrap=True)
+    if card.missing:
+        advice = "If that is intended, pass --level with only the levels that it has."
+        console.print(f"The server lacks {', '.join(card.missing)}. {advice}", soft_wrap=True)
     if report.profile.clustered and "jetstream" in report.profile.features:
         console.print("Generated cases and random traces need a standalone server, so none ran.", soft_wrap=True)
     if report.leftovers:

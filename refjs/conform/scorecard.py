@@ -13,7 +13,7 @@ from rich import box
 from rich.table import Table
 
 from refjs.conform.deviation import Deviation
-from refjs.conform.levels import Level, level_of, level_of_vector
+from refjs.conform.levels import BASICS, Level, level_of, level_of_vector
 from refjs.conform.matching import Json
 from refjs.conform.run import BLOCKED, NO_LEVEL, Outcome, Report, Verdict
 from refjs.terminal import printable
@@ -27,7 +27,7 @@ class Result(StrEnum):
     FAIL = "fail"
     EXCUSED = "excused"  # The baseline lists every failure.
     BLOCKED = "blocked"  # Nothing failed, but some vectors rely on an operation that is broken in another level.
-    MISSING = "missing"  # The user asked for the level, but the server lacks it.
+    MISSING = "missing"  # The server lacks the level, and the user has not accepted that.
     UNSUPPORTED = "not supported"
     UNTESTED = "not tested"
 
@@ -81,9 +81,9 @@ class Scorecard(NamedTuple):
         return 100 * passed // (passed + sum(row.failed + row.blocked for row in self.rows) or 1)
 
     @property
-    def lacks_wanted_level(self) -> bool:
-        """Whether the server lacks a level that the user asked for."""
-        return any(row.result is Result.MISSING for row in self.rows)
+    def missing(self) -> list[Level]:
+        """The levels that the server lacks and that fail the run."""
+        return [row.level for row in self.rows if row.result is Result.MISSING]
 
     @property
     def summary(self) -> str:
@@ -160,7 +160,12 @@ def scorecard_of(report: Report, findings: Iterable[Deviation], wanted: Collecti
 def _row(level: Level, outcomes: Sequence[Outcome], findings: int, *, is_wanted: bool) -> Row:
     counts = Counter(each.verdict for each in outcomes)
     passed = counts[Verdict.PASSED] + counts[Verdict.DEVIATES]
+    failed = counts[Verdict.FAILED] + counts[Verdict.EXPECTED]
     blocked = sum(each.reason.startswith(BLOCKED) for each in outcomes)
+    others = [each for each in outcomes if each.entry.area != BASICS]
+    if others and all(each.reason.startswith(NO_LEVEL) for each in others) and failed:
+        result = Result.MISSING if counts[Verdict.FAILED] else Result.UNSUPPORTED
+        return Row(level, result, 0, 0, len(others), 0, findings)
     if findings or counts[Verdict.FAILED]:
         result = Result.FAIL
     elif counts[Verdict.EXPECTED]:
@@ -173,5 +178,4 @@ def _row(level: Level, outcomes: Sequence[Outcome], findings: int, *, is_wanted:
         result = Result.MISSING if is_wanted else Result.UNSUPPORTED
     else:
         result = Result.UNTESTED
-    failed = counts[Verdict.FAILED] + counts[Verdict.EXPECTED]
     return Row(level, result, passed, failed, counts[Verdict.SKIPPED], blocked, findings)

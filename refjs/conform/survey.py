@@ -129,17 +129,23 @@ class Survey:
         return None
 
     def note(self, outcome: Outcome, required: Collection[Level]) -> None:
-        """Record the outcome of a basic vector. A level in ``required`` is broken, not absent, if its vector fails."""
+        """Record the outcome of a basic vector. A level in ``required`` is broken, not absent, if its vector fails.
+
+        The failure that shows an absent level stays a failure, because a feature that a change has broken completely
+        looks the same. Only a server without JetStream is not expected to form a cluster.
+        """
         entry, level = outcome.entry, level_of_vector(outcome.entry.vector)
-        lacks = outcome.reason.startswith((NO_FEATURE, OTHER_RELEASE, NO_SETTING))
+        is_accepted = lacks = outcome.reason.startswith((NO_FEATURE, OTHER_RELEASE, NO_SETTING))
         if _has_failed(outcome):
             assert outcome.failure is not None
             # A server that only lacks a feature does not drop the client for asking.
             lacks = _BY_NAME[entry.name].optional and level not in required and outcome.failure.actual != CLOSED
             if not lacks:
                 self.broken.append(entry)
+            is_accepted = lacks and level is Level.CLUSTERING and "jetstream" not in self.profile.features
         if lacks:
             self.absent.add(level)
+        if is_accepted:
             outcome = Outcome(entry, Verdict.SKIPPED, f"{NO_LEVEL}{level}")
         self._outcomes[entry.vector.id] = outcome
 

@@ -86,7 +86,7 @@ def test_a_complete_server_has_every_level() -> None:
     ids=lambda value: ",".join(sorted(value)) if isinstance(value, set) else "",
 )
 def test_a_missing_level_is_detected(change: Change, absent: set[Level]) -> None:
-    """A level that the server lacks is no failure, and none of its vectors runs."""
+    """No vector of a level that the server lacks runs, and no other level is blocked."""
     found = _survey(change)
     assert (found.absent, found.broken) == (absent, [])
     left, _ = found.split(ENTRIES.values())
@@ -190,6 +190,28 @@ def test_a_wanted_level_must_be_there(capsys: pytest.CaptureFixture[str]) -> Non
     assert re.search(r"key-value\W+missing", capsys.readouterr().out)
     assert main(["conform", "run", "in-process", "--level", "kv"]) == 2
     assert "must be one or more of core, headers" in capsys.readouterr().err
+
+
+def test_a_level_that_stops_working_fails_the_run(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """As in release 0.2.0, the exit code is 1 until a new or an old baseline excuses the missing feature."""
+    foreign.disguise_in_process(monkeypatch, Change(inward=without_api("DIRECT.GET.")))
+    some = [entry for entry in ENTRIES.values() if entry.area == BASICS or entry.path == "streams/direct_get"]
+    monkeypatch.setattr("refjs.conform.command.corpus.choose", lambda *_: some)
+    file, run = tmp_path / "known.json", ["conform", "run", "in-process"]
+    assert main([*run, f"--write-baseline={file}"]) == 1
+    assert re.search(r"key-value\W+missing.*The server lacks key-value\.", capsys.readouterr().out, re.DOTALL)
+    assert main([*run, f"--baseline={file}"]) == 0
+    assert re.search(r"key-value\W+not supported", capsys.readouterr().out)
+    assert main([*run, "--level=core,headers,streams"]) == 0
+    for name, code in {
+        "STR-DIR-001:missing": 0,
+        ENTRIES["streams/direct_get"].vector.id: 0,
+        "STR-DUP-001/1": 1,
+    }.items():
+        file.write_text(json.dumps({name: "known"}))
+        assert main([*run, f"--baseline={file}"]) == code
 
 
 def _card_of(*verdicts: tuple[Verdict, str], target: str = "server") -> Report:

@@ -30,8 +30,9 @@ from refjs.conform.link import CANNOT_CONNECT, Arrival, Link
 from refjs.conform.reports import failures, output, scripts
 from refjs.conform.reports.as_vector import as_vector
 from refjs.conform.reports.attribution import ORIGINAL_PHRASES
+from refjs.conform.reports.steps import steps_in_words
 from refjs.conform.traces.play import LOST, play
-from refjs.conform.traces.trace import Restart, Trace
+from refjs.conform.traces.trace import Request, Restart, Trace
 from refjs.testing import InProcessServer
 from refjs.types.profile import DEFAULT
 from tests.conform import evening_server
@@ -69,17 +70,17 @@ def test_scripts_keep_what_users_wrote() -> None:
     script.api("STREAM.MSG.GET.%S", {"seq": 1})
     failure = failure_of(script.trace(), lambda heard: heard[0]["json"]["message"].update(seq=2))
     forms = scripts.other_forms(failure, DEFAULT)
-    constants = [node.value for node in ast.walk(ast.parse(forms.nats_py)) if isinstance(node, ast.Constant)]
+    constants = [node.value for node in ast.walk(ast.parse(forms.program)) if isinstance(node, ast.Constant)]
     assert text in constants or text.encode() in constants
     assert "<- MSG _INBOX." in forms.wire
-    assert _test_in(scripts.program_of(failure, None))["trace"]["steps"][1]["text"] == text
+    assert _test_in(scripts.reproduction_of(failure, None))["trace"]["steps"][1]["text"] == text
 
 
 @pytest.mark.long
 def test_the_programs_of_a_trace_exit_with_1_only_on_the_faulty_server(tmp_path: Path) -> None:
     """The nats-py program also prints the actual value next to the expected one."""
     file = tmp_path / "shown.py"
-    file.write_text(scripts.other_forms(_too_many_kept(), DEFAULT).nats_py)
+    file.write_text(scripts.other_forms(_too_many_kept(), DEFAULT).program)
     with evening_server.running() as faulty, InProcessServer() as correct:
         ran = [
             subprocess.run([sys.executable, file, each.url], capture_output=True, timeout=60, check=False)
@@ -96,7 +97,7 @@ def test_the_reproduction_of_a_trace_looks_for_its_own_symptom() -> None:
         script._builder.request(lane, "%.a", "x", {"Nats-Msg-Id": "1"})
     unflagged = failure_of(script.trace(), lambda heard: heard[0]["json"].pop("duplicate"))
     other = failure_of(script.trace(), lambda heard: heard[0]["json"].update(seq=2))
-    tests = [_test_in(scripts.program_of(each, None)) for each in (unflagged, other)]
+    tests = [_test_in(scripts.reproduction_of(each, None)) for each in (unflagged, other)]
     with (
         InProcessServer() as server,
         Proxy(server.url, HARMFUL["duplicates not flagged"], HARMLESS["wording"]) as faulty,
@@ -111,10 +112,12 @@ def test_a_finding_is_reproduced_before_it_is_reported(tmp_path: Path) -> None:
     with InProcessServer() as server, Proxy(server.url, HARMFUL["duplicates not flagged"]) as faulty:
         code, report = _run(tmp_path, "run", faulty.url, "--vector", "STR-DUP-001/1")
         [finding] = report["deviations"]
-        (tmp_path / "program.py").write_text(finding["scripts"]["program"])
+        (tmp_path / "program.py").write_text(finding["scripts"]["reproduction"])
         ran = subprocess.run([sys.executable, tmp_path / "program.py", faulty.url], timeout=120, check=False)
-        assert reproduce(_test_in(finding["scripts"]["program"]), [server.url]) == 0
+        assert reproduce(_test_in(finding["scripts"]["reproduction"]), [server.url]) == 0
     assert (code, finding["reproduced"], ran.returncode) == (1, True, 1)
+    assert "import nats" in finding["scripts"]["program"]
+    assert "from refjs" not in finding["scripts"]["program"]
 
 
 def test_a_failure_that_does_not_repeat_is_listed_apart(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -155,12 +158,28 @@ def test_the_vector_for_a_refused_pull_keeps_listening() -> None:
     assert steps[-1] == {"op": "silent", "sub": ["refused"]}
 
 
+def test_the_steps_of_a_vector_show_what_matters() -> None:
+    """They have reply subjects and literal lines, and no placeholders or repeated sentences."""
+    publish = {"op": "pub", "subject": "{{u}}.a", "text": "x"}
+    steps = [
+        {"op": "repeat", "times": 3, "steps": [{**publish, "text": "m{{i}}"}]},
+        *[{**publish, "reply": "{{u}}-in"}] * 2,
+        {"op": "recv", "line": {"$regex": r"-ERR '\$JS\.API'"}},
+    ]
+    test = vector.build({"id": "STR-API-001/1", "title": "t", "requirements": ["STR-API-001"], "steps": steps})
+    assert steps_in_words(Deviation(rules=[], title="", test=test)) == [
+        "For i from 1 to 3: publish `m<i>` to a.",
+        "Publish `x` to a, with the reply subject in (2 times).",
+        "Expect `-ERR '$JS.API'`.",
+    ]
+
+
 def test_a_cluster_vector_has_a_reproduction() -> None:
     """Only the transcript is left out, because the in-process server is not a cluster."""
     test = next(entry.vector for entry in corpus.read() if entry.vector.servers)
     failure = Deviation(rules=[], title="", test=test, lane="steps[2]")
     assert scripts.other_forms(failure, DEFAULT).wire == ""
-    assert "--start" in scripts.program_of(failure, None)
+    assert "--start" in scripts.reproduction_of(failure, None)
 
 
 @pytest.mark.long
@@ -177,6 +196,28 @@ def test_a_crash_is_reported_with_the_log(tmp_path: Path, capsys: pytest.Capture
     assert crash["log"] == "The process exited with code 1.\npanic: asked for INFO with [REDACTED]"
     assert "panic: asked for INFO" in capsys.readouterr().out
     assert "panic: asked for INFO" in (tmp_path / "report.html").read_text()
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("subject", ["INFO", "STREAM.LIST"])
+def test_a_crash_without_a_known_trace_has_a_reproduction(
+    subject: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """It plays all the traces that were running. The crash fails the run even if they do not repeat it."""
+    running = [
+        Trace(steps=[Request(at=0, lane="a", subject=f"$JS.API.{each}")], end=9) for each in ("STREAM.NAMES", subject)
+    ]
+
+    def hunt(self: Hunt, _seconds: float) -> None:
+        self.results.failures.append(failures.of_crash(None, "", "The process exited with code 1.", suspects=running))
+
+    monkeypatch.setattr(Hunt, "run", hunt)
+    code, report = _run(tmp_path, "hunt", "--start", _ENDING)
+    [crash] = report["deviations"]
+    assert (code, crash["reproduced"]) == (1, subject == "INFO")
+    assert crash["sentence"].startswith("The server crashed while it served 2 traces.")
+    with InProcessServer() as correct:
+        assert reproduce(_test_in(crash["scripts"]["reproduction"]), [correct.url]) == 0
 
 
 def test_a_server_that_does_not_start_has_not_crashed() -> None:
@@ -237,7 +278,7 @@ def test_an_internal_error_in_a_report_loses_nothing_else(
     monkeypatch.setattr(output, broken, lambda *_, **__: 1 // 0)
     code, report = _run(tmp_path, "hunt", "nats://127.0.0.1:1")
     assert (code, len(report["deviations"]), len(report["internal_errors"])) == (INTERNAL_ERROR, 1, 2)
-    assert report["deviations"][0]["scripts"]["program"]
+    assert report["deviations"][0]["scripts"]["reproduction"]
     for text in (capsys.readouterr().out, (tmp_path / "report.html").read_text()):
         assert "internal error while hunting (ValueError: in the hunt)" in text
         assert "ZeroDivisionError" in text

@@ -334,7 +334,9 @@ class Interrupted(Comparison):
         slower = [stretched(trace, target.factors[speed]) for trace, speed in batch.values()]
         link = SocketLink(target.url)
         try:
-            recordings = play(link, slower, list(batch), _clock_offset(), target.restart, checks=True, login=setups.login)
+            recordings = play(
+                link, slower, list(batch), _clock_offset(), target.restart, checks=True, login=setups.login
+            )
         finally:
             link.close_all()
         if any(LOST in each.errors for each in recordings):

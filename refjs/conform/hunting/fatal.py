@@ -21,8 +21,8 @@ def find_fatal(server: OwnedServer, suspects: Sequence[Trace], is_over: Callable
     _revive(server)
     while len(suspects) > 1 and not is_over():
         half = len(suspects) // 2
-        suspects = suspects[:half] if _ends(server, suspects[:half]) else suspects[half:]
-    if not suspects or is_over() or not _ends(server, suspects):
+        suspects = suspects[:half] if _crashes(server, suspects[:half]) else suspects[half:]
+    if not suspects or is_over() or not _crashes(server, suspects):
         return None
     return _smallest(server, suspects[0], is_over)
 
@@ -43,21 +43,26 @@ def _smallest(server: OwnedServer, trace: Trace, is_over: Callable[[], bool]) ->
     steps = list(trace.steps)
     for step in reversed(trace.steps):
         left = [each for each in steps if each is not step]
-        if not is_over() and left and not configures(step) and _ends(server, [Trace(steps=left, end=trace.end)]):
+        if not is_over() and left and not configures(step) and _crashes(server, [Trace(steps=left, end=trace.end)]):
             steps = left
     return Trace(steps=steps, end=trace.end)
 
 
-def _ends(server: OwnedServer, traces: Sequence[Trace]) -> bool:
-    """Play ``traces`` and return whether the server crashed or hung. A failed server is restarted."""
+def play_together(target: Target, traces: Sequence[Trace]) -> None:
+    """Play ``traces`` concurrently and ignore any differences. Raise ``TargetError`` if the server fails meanwhile."""
 
     def play_once() -> Task[None]:
         yield Batch(traces)
 
-    target = Target(server.target, factors=UNSTRETCHED, at_first=len(traces)).owning(server)
+    target = target._replace(factors=UNSTRETCHED, at_first=len(traces))
+    with closing(Scheduler(target.comparison(max(map(need_of, traces), key=list(Need).index)))) as scheduler:
+        scheduler.run(iter([play_once()]))
+
+
+def _crashes(server: OwnedServer, traces: Sequence[Trace]) -> bool:
+    """Play ``traces`` and return whether the server crashed or hung. A failed server is restarted."""
     try:
-        with closing(Scheduler(target.comparison(max(map(need_of, traces), key=list(Need).index)))) as scheduler:
-            scheduler.run(iter([play_once()]))
+        play_together(Target(server.target).owning(server), traces)
         check_alive(server.target)
     except TargetError:
         _revive(server)

@@ -280,8 +280,8 @@ class Hunt:
                 with recorded(self.results.errors, "describing a difference"):
                     self._of_traces += failures.of_trace(finding, case, needs=need.value, minimal=minimal)
                 self._regroup()
-            case Fatal(need, reason, trace, log):
-                self._of_traces.append(failures.of_crash(trace, reason, log, needs=need.value))
+            case Fatal(need, reason, trace, log, suspects):
+                self._of_traces.append(failures.of_crash(trace, reason, log, needs=need.value, suspects=suspects))
                 self._regroup()
             case Done():
                 del self._running[connection]
@@ -295,6 +295,8 @@ class Hunt:
         ]
         self._regroup()
         kind = done.need.description + done.part.value
+        if not done.played and not done.cases_left:
+            self.results.untried.append(f"The hunt ended before it had finished any trace {kind}.")
         if done.cases_left:
             self.results.untried.append(f"The hunt did not reach {counted(done.cases_left, 'generated case')} {kind}.")
         if done.unexamined:

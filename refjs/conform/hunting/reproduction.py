@@ -1,7 +1,8 @@
 """Runs the reproduction of one finding. The programs in a report call ``reproduce``.
 
 A reproduction is a vector or a trace, together with the symptom to look for. Other differences do not count, so the
-program exits with 0 as soon as this one bug is fixed.
+program exits with 0 as soon as this one bug is fixed. If a crash could not be traced to one trace, its reproduction
+plays all the traces that were running.
 """
 
 from __future__ import annotations
@@ -19,7 +20,8 @@ from refjs.conform import vector
 from refjs.conform.check_server import link_factory, reached
 from refjs.conform.corpus import OTHER_RELEASE, Entry, reason_to_skip
 from refjs.conform.deviation import Deviation
-from refjs.conform.hunting.comparisons import RESTARTING, UNSTRETCHED, Target, is_alive
+from refjs.conform.hunting.comparisons import RESTARTING, Target, is_alive
+from refjs.conform.hunting.fatal import play_together
 from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, Scheduler, Task, confirm
 from refjs.conform.hunting.scripts import Need
 from refjs.conform.interpreter import VectorRun
@@ -122,9 +124,9 @@ def _of_vector(test: Mapping[str, Any], url: str | None, start: str | None) -> A
 
 
 def _of_trace(test: Mapping[str, Any], url: str | None, start: str | None) -> Attempt:
-    played = trace.decode(json.dumps(test["trace"]))
-    need, is_crash = Need(test["needs"]), test["symptom"][1] == "crash"
-    if trace.has_restarts(played) and start is None:
+    traces = [trace.decode(json.dumps(each)) for each in test.get("traces") or [test["trace"]]]
+    played, need = traces[0], Need(test.get("needs", ""))
+    if any(map(trace.has_restarts, traces)) and start is None:
         return Attempt(Result.UNDECIDED, _NEEDS_START)
     with ExitStack() as stack:
         server = None if start is None else stack.enter_context(OwnedServer(start, url))
@@ -133,14 +135,17 @@ def _of_trace(test: Mapping[str, Any], url: str | None, start: str | None) -> At
         target = Target(address, profile(release), strict=bool(test.get("strict")))
         if server is not None:
             target = target.owning(server)
-            for setup in dict.fromkeys(each.shared() for each in trace.setups_of(played)):
+            for setup in dict.fromkeys(each.shared() for one in traces for each in trace.setups_of(one)):
                 if reason := setups.obstacle(server, setup):
                     return Attempt(Result.UNDECIDED, f"This reproduction configures the server. {reason}")
-        if is_crash or need is Need.RESTARTS:
-            target = target._replace(factors=UNSTRETCHED if is_crash else RESTARTING)
+        if need is Need.RESTARTS:
+            target = target._replace(factors=RESTARTING)
         error, finding = "", None
         try:
-            finding = next(_play(target, played, need), None)
+            if test["symptom"][1] == "crash":
+                play_together(target, traces)
+            else:
+                finding = next(_play(target, played, need), None)
         except TargetError as failed:
             error = str(failed)
         if not is_alive(address):
@@ -148,7 +153,7 @@ def _of_trace(test: Mapping[str, Any], url: str | None, start: str | None) -> At
             return Attempt(Result.SHOWN, f"The server crashed or hung. {error}".strip(), log)
     if error:
         return Attempt(Result.UNDECIDED, error)
-    if finding is None or is_crash:
+    if finding is None:
         return _CORRECT
     if finding.inconclusive:
         return Attempt(Result.UNDECIDED, "The two runs disagreed, or the machine was too busy. Try again.")

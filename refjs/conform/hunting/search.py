@@ -7,7 +7,7 @@ import signal
 import sys
 import time
 from collections import Counter, deque
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import nullcontext, suppress
 from functools import cache, partial
 from itertools import takewhile
@@ -74,6 +74,8 @@ class Fatal(NamedTuple):
     reason: str
     trace: Trace | None
     log: str = ""
+    suspects: Sequence[Trace] = ()
+    """The traces that were running, if ``trace`` is None."""
 
 
 class Stopped(NamedTuple):
@@ -145,7 +147,9 @@ class Searcher:
             self._send_error(error)
         finally:  # This also runs if the parent terminates the search.
             explains = tuple(cause.explains for cause in self._causes)
-            self._send(Done(task.need, self._played, explains, len(self._generated), self._causes.unexamined, task.part))
+            self._send(
+                Done(task.need, self._played, explains, len(self._generated), self._causes.unexamined, task.part)
+            )
 
     def _is_over(self, share: float = 1.0) -> bool:
         return time.monotonic() > self._began + share * self._task.seconds or os.getppid() != self._parent
@@ -194,19 +198,19 @@ class Searcher:
             self._send(Untried(f"The hunt did not try {counted(count, 'generated case')} with {kind}. {reason}"))
 
     def _examine_crash(self, server: OwnedServer | None, scheduler: Scheduler, error: TargetError) -> Trace | None:
-        """Report that the server is down, and return the trace that brings it down, if there is one."""
-        need = self._task.need
+        """Report that the server is down, and return the trace that crashes it, if one is found."""
+        need, running = self._task.need, scheduler.running()
         if server is None:
-            self._send(Fatal(need, str(error), None))
+            self._send(Fatal(need, str(error), None, suspects=running))
             raise error
         log = server.crash_log()
         found = None
         try:
-            found = find_fatal(server, scheduler.running(), self._is_over)
+            found = find_fatal(server, running, self._is_over)
         finally:
             # A server that merely failed to start once, for example because its port was taken, has not crashed.
             if log is not None or found is not None:
-                self._send(Fatal(need, str(error), found, log or ""))
+                self._send(Fatal(need, str(error), found, log or "", running if found is None else ()))
         return found
 
     def _cases(self, release: Profile) -> Iterator[Case]:

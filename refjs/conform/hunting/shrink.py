@@ -87,7 +87,9 @@ def _size(trace: Trace) -> tuple[int, int, int]:
 
 def _whole_steps(trace: Trace) -> Iterator[_Edit]:
     """Yield the removal of each step. Set-ups are removed only all together, because each depends on the last."""
-    yield from (_Edit(index, _STEP) for index in reversed(range(len(trace.steps))) if not configures(trace.steps[index]))
+    yield from (
+        _Edit(index, _STEP) for index in reversed(range(len(trace.steps))) if not configures(trace.steps[index])
+    )
     if any(map(configures, trace.steps)) and not any(step.account for step in trace.steps):
         yield _Edit(-1, _SETUPS)
 

@@ -129,7 +129,13 @@ def _account_jwt(account: Account) -> str:
 def _jwt(role: Role, name: str, claims: Mapping[str, Json]) -> str:
     """Return a JWT. The account of the same name signs a user's JWT, and the operator signs all others."""
     issuer = (Role.ACCOUNT, name) if role is Role.USER else (Role.OPERATOR, _OPERATOR)
-    body = {"iat": 1, "iss": _public(*issuer), "name": name, "sub": _public(role, name), "nats": {**claims, "version": 2}}
+    body = {
+        "iat": 1,
+        "iss": _public(*issuer),
+        "name": name,
+        "sub": _public(role, name),
+        "nats": {**claims, "version": 2},
+    }
     identity = b32encode(sha256(json.dumps(body).encode()).digest()).decode().rstrip("=")
     parts = ({"typ": "JWT", "alg": "ed25519-nkey"}, {"jti": identity, **body})
     signed = ".".join(_base64(json.dumps(part).encode()) for part in parts)

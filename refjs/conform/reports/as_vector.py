@@ -24,7 +24,19 @@ from refjs.conform.traces.builder import Case
 from refjs.conform.traces.compare import UNORDERED
 from refjs.conform.traces.play import Heard, Recording
 from refjs.conform.traces.run import record_here
-from refjs.conform.traces.trace import MARK, REST, Ack, Confirm, Request, Restart, Step, Subscribe, Trace, Unsubscribe, setups_of
+from refjs.conform.traces.trace import (
+    MARK,
+    REST,
+    Ack,
+    Confirm,
+    Request,
+    Restart,
+    Step,
+    Subscribe,
+    Trace,
+    Unsubscribe,
+    setups_of,
+)
 from refjs.types.profile import DEFAULT, Profile
 from refjs.types.units import MILLISECOND
 

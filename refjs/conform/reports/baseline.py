@@ -56,6 +56,7 @@ def findings_under(
 ) -> list[Deviation]:
     """Group ``failures`` into findings, and mark the failures and findings that ``baseline`` excuses."""
     old, by_vector = old_baselines.excuses(baseline, failures), _of_listed_vectors(baseline, failures)
+    by_vector |= old_baselines.of_missing_levels(baseline, failures, report)
     marked = [
         replace(each, excused=baseline.get(_name_of(each), old.get(index, by_vector.get(index))))
         for index, each in enumerate(failures)

@@ -226,8 +226,13 @@ def _with_rules(failure: Deviation) -> Deviation:
     return replace(failure, rules=rules.closest_rules(failure) or failure.rules, guessed=True, title="")
 
 
-def of_crash(trace: Trace | None, reason: str, log: str, *, needs: str = "") -> Deviation:
-    """Return the failure for a crash or hang. ``trace`` is None if the trace that caused it is unknown."""
+def of_crash(
+    trace: Trace | None, reason: str, log: str, *, needs: str = "", suspects: Sequence[Trace] = ()
+) -> Deviation:
+    """Return the failure for a crash or hang.
+
+    If the trace that caused it is unknown, ``trace`` is None and ``suspects`` holds the traces that were running.
+    """
     steps = () if trace is None else trace.steps
     crash = Deviation(rules=(), title="", trace=trace, earlier=steps, came=reason, fatal=True, log=log, needs=needs)
-    return _with_rules(_complete(replace(crash, minimal=trace is not None)))
+    return _with_rules(_complete(replace(crash, minimal=trace is not None, suspects=suspects)))

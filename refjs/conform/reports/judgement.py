@@ -13,6 +13,7 @@ from refjs.conform import report
 from refjs.conform.deviation import Deviation, Severity
 from refjs.conform.internal_error import INTERNAL_ERROR, InternalError, recorded
 from refjs.conform.levels import Level
+from refjs.conform.owned.server import HUNG
 from refjs.conform.redaction import Secrets, public_target
 from refjs.conform.reports import baseline
 from refjs.conform.reports.contrast import ENDINGS
@@ -48,7 +49,7 @@ class Judgement(NamedTuple):
         """The exit code of the command. A failed vector fails the run even if the failure could not be reproduced."""
         if self.errors:
             return INTERNAL_ERROR
-        lacks_level = self.card is not None and self.card.lacks_wanted_level
+        lacks_level = self.card is not None and bool(self.card.missing)
         return int(bool(self.new) or lacks_level or any(each.vectors for each in self.unconfirmed))
 
 
@@ -73,11 +74,11 @@ def judge(
     tolerated = [] if strict else [each for each in new if each.severity is Severity.IMITATION]
     failing = [each for each in new if strict or each.severity is not Severity.IMITATION]
     verdicts = results.verdicts and _final_verdicts(results.verdicts, findings, strict=strict)
-    new = [each for each in failing if each.reproduced is not False]
+    new = [each for each in failing if not _is_doubtful(each)]
     return Judgement(
         target=public_target(results.url, results.start),
         new=new,
-        unconfirmed=[each for each in failing if each.reproduced is False],
+        unconfirmed=[each for each in failing if _is_doubtful(each)],
         tolerated=tolerated,
         excused=excused,
         verdicts=verdicts,
@@ -85,6 +86,12 @@ def judge(
         untried=[secrets.redact(each) for each in results.untried],
         errors=errors_of(results),
     )
+
+
+def _is_doubtful(finding: Deviation) -> bool:
+    """Return whether a finding did not repeat. A server process that has exited needs no confirmation."""
+    has_exited = bool(finding.log) and not finding.log.startswith(HUNG)
+    return finding.reproduced is False and not has_exited
 
 
 def errors_of(results: Results) -> list[dict[str, str]]:

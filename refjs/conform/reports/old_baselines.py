@@ -15,10 +15,12 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from refjs.conform.deviation import Deviation
+from refjs.conform.levels import level_of
 from refjs.conform.reports.attribution import keywords_of, ranked
 from refjs.conform.reports.contrast import Kind, code_of, contrast_of, endpoint, step_of
 from refjs.conform.reports.identity import symptom_of
 from refjs.conform.reports.vector_steps import steps_of
+from refjs.conform.run import NO_LEVEL, Report
 
 _KINDS: Final = "|".join(kind.value for kind in Kind)
 _ENTRY: Final = re.compile(rf"([A-Z0-9-]+):(?:missing|(?:([A-Za-z.]+):)?({_KINDS})(?::(.*))?)", re.DOTALL)
@@ -57,6 +59,25 @@ def excuses(baseline: Mapping[str, str], failures: Sequence[Deviation]) -> dict[
         indexes = [index for symptom, each in alike.items() if _covers(entry, symptom) for index in each]
         reasons |= dict.fromkeys(_excused(found[1], entry, {index: failures[index] for index in indexes}), reason)
     return _with_companions(reasons, alike, failures)
+
+
+def of_missing_levels(
+    baseline: Mapping[str, str], failures: Sequence[Deviation], report: Report | None
+) -> dict[int, str]:
+    """Return the reasons for the failed basic vectors of levels that the server lacks, keyed by index.
+
+    Release 0.2.0 had no basic vectors. It ran every vector of such a level, so its baselines name other vectors of
+    that level, or their rules.
+    """
+    named = {found[1] if (found := _ENTRY.fullmatch(name)) else name: reason for name, reason in baseline.items()}
+    reasons: dict[str, str] = {}
+    for outcome in report.outcomes if report and named else ():
+        vector = outcome.entry.vector
+        if outcome.reason.startswith(NO_LEVEL):
+            for name in named.keys() & {vector.id, *vector.requirements}:
+                reasons.setdefault(outcome.reason.removeprefix(NO_LEVEL), named[name])
+    levels = {index: level_of(each) for index, each in enumerate(failures) if reasons and each.vector}
+    return {index: reasons[level] for index, level in levels.items() if level in reasons}
 
 
 def _as_before(failure: Deviation) -> Deviation:

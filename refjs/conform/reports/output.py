@@ -21,7 +21,7 @@ from refjs.conform.reports.as_json import finding_json
 from refjs.conform.reports.judgement import Confirm, Judgement, errors_of, judge
 from refjs.conform.reports.page import as_page
 from refjs.conform.reports.results import Results
-from refjs.conform.reports.scripts import Scripts, other_forms, program_of
+from refjs.conform.reports.scripts import Scripts, other_forms, reproduction_of
 from refjs.conform.reports.summary import sentence
 from refjs.conform.reports.terminal import print_findings
 from refjs.terminal import Progress, printable
@@ -102,8 +102,8 @@ def _scripts(finding: Deviation, results: Results) -> Scripts:
         release = DEFAULT if results.verdicts is None else profile(results.verdicts.profile.checked_as)
         scripts = other_forms(finding, release)
     with recorded(results.errors, during):
-        program = program_of(finding, results.release)
-    return scripts._replace(program=program)
+        program = reproduction_of(finding, results.release)
+    return scripts._replace(reproduction=program)
 
 
 def _as_json(judged: Judgement, scripts: Mapping[str, Scripts]) -> str:

@@ -183,10 +183,10 @@ def _scripts(scripts: Scripts, finding: Deviation) -> Iterator[str]:
         finding.reproduced
     ]
     forms = {
-        f"Reproduction program ({state})": scripts.program,
+        f"Reproduction program ({state})": scripts.reproduction,
         "Protocol transcript of a correct server": scripts.wire,
         "Vector for refjs conform run --file": scripts.vector,
-        "The same steps with nats-py": scripts.nats_py,
+        "The same steps with nats-py": scripts.program,
     }
     for name, script in forms.items():
         if script:

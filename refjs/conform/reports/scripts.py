@@ -31,7 +31,7 @@ _PROGRAM: Final = """\
 {comment}
 #
 # Run: python FILE {arguments}
-# The exit code is 1 if the server has this bug, 0 if it does not, and 2 if another problem got in the way.
+# The exit code is 1 if the server has this bug, 0 if it does not, and 2 if the result is inconclusive.
 
 import sys
 
@@ -49,12 +49,14 @@ class Scripts(NamedTuple):
 
     vector: str = ""
     program: str = ""
+    """A program that needs only nats-py."""
     wire: str = ""
-    nats_py: str = ""
+    reproduction: str = ""
+    """A program that needs refjs. This is the form that runs before the finding is reported."""
 
 
 def test_of(finding: Deviation, release: str | None) -> Object | None:
-    """Return the argument for ``reproduce``, or None for a crash whose cause is unknown.
+    """Return the argument for ``reproduce``, or None if the finding has no steps.
 
     ``release`` is the release to check against, or None for the release that the server reports.
     """
@@ -63,6 +65,8 @@ def test_of(finding: Deviation, release: str | None) -> Object | None:
         test["release"] = release
     if finding.test is not None:
         return {**test, "vector": _until_failure(finding.test, finding.lane)}
+    if finding.suspects:
+        return {**test, "traces": [json.loads(trace.encode(each)) for each in finding.suspects]}
     if finding.trace is None:
         return None
     if finding.imitation is not None:
@@ -70,14 +74,15 @@ def test_of(finding: Deviation, release: str | None) -> Object | None:
     return {**test, "needs": finding.needs, "trace": json.loads(trace.encode(finding.trace))}
 
 
-def program_of(finding: Deviation, release: str | None) -> str:
+def reproduction_of(finding: Deviation, release: str | None) -> str:
     """Return the source of the program that exits with 1 if a server shows ``finding``."""
     test = test_of(finding, release)
     if test is None:
         return ""
     steps = (f"{number}. {step}" for number, step in enumerate(steps_in_words(finding), 1))
     lines = [line for text in (sentence(finding), *steps) for line in wrap(printable(text), _WIDTH)]
-    restarts = finding.test.need is not None if finding.test else finding.trace and trace.has_restarts(finding.trace)
+    traces = finding.suspects if finding.trace is None else [finding.trace]
+    restarts = finding.test.need is not None if finding.test else any(map(trace.has_restarts, traces))
     return _PROGRAM.format(
         id=finding.id,
         comment="\n".join(f"# {line}" for line in lines),
@@ -87,7 +92,7 @@ def program_of(finding: Deviation, release: str | None) -> str:
 
 
 def other_forms(finding: Deviation, profile: Profile) -> Scripts:
-    """Return the forms of a reproduction other than its program. ``profile`` provides the correct responses."""
+    """Return the forms of a reproduction that the suite does not run. ``profile`` provides the correct responses."""
     if finding.test is not None:
         script = _until_failure(finding.test, finding.lane)
     elif finding.trace is not None:
@@ -98,7 +103,7 @@ def other_forms(finding: Deviation, profile: Profile) -> Scripts:
     else:
         return Scripts()
     wire = _if_possible(lambda: wire_of(script, profile))
-    return Scripts(vector=written(script), wire=wire, nats_py=_if_possible(lambda: client_program_of(script, finding)))
+    return Scripts(vector=written(script), wire=wire, program=_if_possible(lambda: client_program_of(script, finding)))
 
 
 def written(script: Object) -> str:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
+from itertools import groupby
 from typing import Final, assert_never
 
 from refjs.conform import vector
@@ -18,7 +19,9 @@ from refjs.conform.reports.vector_steps import as_trace_step
 from refjs.conform.traces.moments import MOMENT
 from refjs.conform.traces.trace import Ack, Confirm, Request, Restart, Step, Subscribe, Trace, Unsubscribe
 
-_MARK: Final = re.compile(r"(?:%|\{\{u\}\})\.(?=[^\s`])|\.(?:%|\{\{u\}\})(?![\w-])|%|\{\{u\}\}")
+_MARK: Final = re.compile(r"(?:%|\{\{u\}\})[.-](?=[^\s`])|\.(?:%|\{\{u\}\})(?![\w-])|%|\{\{u\}\}")
+_LITERAL: Final = re.compile(r"text matching ((?:[^\\.*+?|()\[\]]|\\\W)*)")
+"""Matches the description of a regular expression that matches only one text."""
 _SHOWN: Final = 80
 _FEW: Final = 4
 _PAUSE: Final = 100
@@ -67,6 +70,9 @@ def shown(value: Json) -> str:
         return "absent" if value is None else "empty"
     if isinstance(value, str) and value in _TYPES:
         return _TYPES[value]
+    if isinstance(value, str) and (literal := _LITERAL.fullmatch(value)):
+        text = re.sub(r"\\(.)", r"\1", literal[1])
+        return f"`{short(text, _SHOWN)}`"
     is_description = isinstance(value, str) and value.startswith(("any ", "at least ", "between ", "one of ", "text "))
     return f"`{short(value, _SHOWN)}`" if isinstance(value, str) and not is_description else short(value, _SHOWN)
 
@@ -123,7 +129,8 @@ def steps_in_words(failure: Deviation) -> list[str]:
         phrases = list(_of_vector(failure.test.steps[: None if last is None else last + 1]))
     else:
         phrases = [] if failure.trace is None else list(_of_trace(failure.trace))
-    return [plain(f"{capitalised(phrase)}.") for phrase in phrases]
+    repeated = ((phrase, len(list(same))) for phrase, same in groupby(phrases))
+    return [plain(f"{capitalised(phrase)}{f' ({times:,} times)' if times > 1 else ''}.") for phrase, times in repeated]
 
 
 def _of_trace(trace: Trace) -> Iterator[str]:
@@ -170,11 +177,25 @@ def _of_request(step: Request) -> str:
 def _of_vector(steps: Sequence[vector.Step]) -> Iterator[str]:
     for step in steps:
         if isinstance(step, vector.Repeat):
-            yield f"repeat {step.times:,} times: {'; '.join(_of_vector(step.steps))}"
+            yield _of_repeat(step)
         elif isinstance(step, vector.Pub | vector.Request | vector.Sub):
-            yield _of_step(as_trace_step(step)) + _on(step.on)
+            yield _of_step(as_trace_step(step)) + _reply_of(step) + _on(step.on)
         elif phrase := _of_connection(step) or _of_expectation(step) or _of_server(step):
             yield phrase
+
+
+def _of_repeat(step: vector.Repeat) -> str:
+    body, counter = "; ".join(_of_vector(step.steps)), f"{{{{{step.counter}}}}}"
+    if step.times == 1:
+        return body.replace(counter, "1")
+    if counter not in body:
+        return f"repeat {step.times:,} times: {body}"
+    return f"for {step.counter} from 1 to {step.times:,}: {body.replace(counter, f'<{step.counter}>')}"
+
+
+def _reply_of(step: vector.Step) -> str:
+    """Name the reply subject of a publish. It links the publish to a subscription, and it controls a fast batch."""
+    return f", with the reply subject {step.reply}" if isinstance(step, vector.Pub) and step.reply else ""
 
 
 def _on(connection: str) -> str:

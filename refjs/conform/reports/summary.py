@@ -15,6 +15,7 @@ from refjs.conform.imitation import Imitation
 from refjs.conform.interpreter import NOTHING_RECEIVED
 from refjs.conform.matching import Json
 from refjs.conform.owned.server import HUNG
+from refjs.conform.report import counted
 from refjs.conform.reports.contrast import MOMENT, Contrast, Kind, contrast_of, endpoint, error_of, is_read, step_of
 from refjs.conform.reports.steps import capitalised, name_of_step, plain, shown
 from refjs.conform.traces.compare import body_of
@@ -25,8 +26,6 @@ _PULL: Final = "CONSUMER.MSG.NEXT"
 _COUNT: Final = re.compile(r"(\d+): ")
 _BRIEF: Final = re.compile(r'\S+ (?:"NATS/1\.0 ?(?P<status>\d{3}[^\\]*)?(?:[^"\\]|\\.)*" )?(?P<payload>".*)', re.DOTALL)
 """Matches the one-line summary of a message in a vector's failure."""
-_LITERAL: Final = re.compile(r"text matching ((?:[^\\.*+?|()\[\]]|\\\W)*)")
-"""Matches the description of a regular expression that matches only one text."""
 _PARTS: Final = {
     "text": "the payload",
     "base64": "the base64-encoded payload",
@@ -71,6 +70,9 @@ def title_of(failure: Deviation) -> str:
 def _crash(failure: Deviation) -> str:
     what = "crashed" if failure.log and not failure.log.startswith(HUNG) else "crashed or hung"
     steps = [step for step in failure.earlier if not isinstance(step, Subscribe)]
+    if failure.suspects:
+        during = counted(len(failure.suspects), "trace")
+        return f"The server {what} while it served {during}. The request that caused it is not known."
     if not steps:
         return f"The server {what}. The request that caused it is not known."
     return plain(f"The server {what} after {name_of_step(steps[-1])}.")
@@ -224,9 +226,7 @@ def _unquoted(text: Json) -> str:
             text = example(json.loads(text))
     if isinstance(text, str) and text.startswith('"'):
         return shown(text.strip('"').removesuffix("\\r\\n").replace('\\"', '"'))
-    if isinstance(text, str) and (literal := _LITERAL.fullmatch(text)):
-        return shown(literal[1].replace("\\", ""))
-    return text if isinstance(text, str) else shown(text)
+    return text if isinstance(text, str) and not text.startswith("text matching ") else shown(text)
 
 
 def _only(value: Json) -> Json:

@@ -17,7 +17,18 @@ from refjs.conform.link import Link, TargetError
 from refjs.conform.matching import Json
 from refjs.conform.traces.moments import MOMENT, after
 from refjs.conform.traces.setup import Setup, merged, password_login
-from refjs.conform.traces.trace import MARK, Ack, Confirm, Request, Restart, Step, Subscribe, Trace, Unsubscribe, has_restarts
+from refjs.conform.traces.trace import (
+    MARK,
+    Ack,
+    Confirm,
+    Request,
+    Restart,
+    Step,
+    Subscribe,
+    Trace,
+    Unsubscribe,
+    has_restarts,
+)
 from refjs.lazy_dataclass import dataclass
 from refjs.types.time_text import format_time
 from refjs.types.units import MILLISECOND, SECOND, Nanos

@@ -77,7 +77,9 @@ def record_here(trace: Trace, prefix: str, profile: Profile = DEFAULT) -> Record
     setup = Setup()
 
     def start(now: Nanos) -> Broker:
-        options = BrokerOptions(server_name="refjs", profile=profile, security=security_of(setup), bounds=bounds_of(setup))
+        options = BrokerOptions(
+            server_name="refjs", profile=profile, security=security_of(setup), bounds=bounds_of(setup)
+        )
         brokers.append(Broker(options, now=now, seed=len(brokers) + 1, disk=disk))
         return brokers[-1]
 

@@ -144,7 +144,9 @@ def _limited(tier: str) -> Callable[..., None]:
         limited = Account(name="A", limits=Limits(**limits), tier=tier)  # type: ignore[arg-type]
         trace.restart(setup=Setup(accounts=(limited,)))
         storages = {name: "file" if name == "%S" else random.choice(("file", "memory")) for name in _STREAMS}
-        trace.create(storage="file", subjects=["%S"], max_bytes=random.choice((None, 400, 500)), discard="new" if kill else "old")
+        trace.create(
+            storage="file", subjects=["%S"], max_bytes=random.choice((None, 400, 500)), discard="new" if kill else "old"
+        )
         for is_last in (False, True):
             for _ in range(9):
                 name = random.choice(_STREAMS)
@@ -157,7 +159,9 @@ def _limited(tier: str) -> Callable[..., None]:
     return scene
 
 
-def _use_quota(trace: TraceBuilder, random: Random, name: str, storage: str, *, may_delete: bool, may_evict: bool) -> None:
+def _use_quota(
+    trace: TraceBuilder, random: Random, name: str, storage: str, *, may_delete: bool, may_evict: bool
+) -> None:
     config: Object = {"storage": storage, "subjects": [name], "max_bytes": random.choice(_SIZES)}
     config["discard"] = "old" if may_evict else "new"
     match random.randrange(9):

@@ -44,7 +44,15 @@ nats-server does not count new messages after an update removes a consumer's fil
 """
 _OVERLAPPING: Final = '["%.x.*","%.*.a"]'
 """nats-server counts a new message twice if it matches both of these filters (docs/divergences.md)."""
-_NOT_RECOVERED: Final = ("{@", "-NAK", "backoff", "last_per_subject", "CONSUMER.RESET", "pinned_client", "opt_start_seq")
+_NOT_RECOVERED: Final = (
+    "{@",
+    "-NAK",
+    "backoff",
+    "last_per_subject",
+    "CONSUMER.RESET",
+    "pinned_client",
+    "opt_start_seq",
+)
 """Times and consumer features that nats-server does not fully restore at a restart (docs/divergences.md)."""
 _RACING: Final = ("consumers/pulls/", "consumers/waiting/")
 """The cases whose pull requests wait, which a restart ends."""
@@ -148,4 +156,6 @@ def _consumers(requests: Sequence[Request]) -> list[str]:
 
 
 def _named(requests: Sequence[Request], prefix: str) -> list[str]:
-    return list(dict.fromkeys(step.subject.removeprefix(prefix) for step in requests if step.subject.startswith(prefix)))
+    return list(
+        dict.fromkeys(step.subject.removeprefix(prefix) for step in requests if step.subject.startswith(prefix))
+    )

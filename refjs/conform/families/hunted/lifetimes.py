@@ -65,7 +65,9 @@ def history(
 class _Lifetime:
     """Builds one case."""
 
-    def __init__(self, theme: str, seed: str, variant: int, kills: Sequence[bool], setups: Sequence[Setup | None]) -> None:
+    def __init__(
+        self, theme: str, seed: str, variant: int, kills: Sequence[bool], setups: Sequence[Setup | None]
+    ) -> None:
         self.trace = TraceBuilder()
         self._theme = theme
         self._chance = chance(f"lifetimes {theme}", seed)
