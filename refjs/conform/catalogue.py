@@ -140,7 +140,7 @@ def _item(identity: str, body: str, file: str, section: str) -> Requirement:
     words = _SOURCE.sub("", body)
     return Requirement(
         id=identity,
-        text=_OBSERVED.sub("", words).strip(),
+        text=re.sub(rf" *{_OBSERVED.pattern}", "", words).strip(),
         source="" if found is None else found[1],
         file=file,
         section=section,

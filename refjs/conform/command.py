@@ -57,7 +57,7 @@ _JOBS: Final = 24
 _EXIT_CODES: Final = """
 exit codes:
   0  every vector passed, was skipped or is excused by the baseline
-  1  a vector failed
+  1  a vector failed, or the server lacks a level
   2  usage error, or an invalid vector file
   3  the target is unreachable or is not a NATS server
   5  refjs had an internal error; the reports hold the results so far
@@ -261,7 +261,7 @@ def _list(args: argparse.Namespace, console: Console) -> int:
 
 
 def _survey(args: argparse.Namespace, excused: Mapping[str, str]) -> Survey:
-    """Find out the server's release and levels. Vectors that the user has picked run whatever the levels are."""
+    """Detect the server's release and levels. Vectors that the user has selected run regardless of the levels."""
     release = None if args.release is None else _named_release(args.release).release
     if not (args.file or args.vector or args.requirement):
         return survey_server(args.url, args.start, release, args.level, excused)

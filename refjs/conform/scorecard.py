@@ -42,8 +42,9 @@ _STYLES: Final = {
 }
 _MARKUP: Final = re.compile(r"[\\`*_\[\]<>&|~$@#!:]")
 _LABEL: Final = "NATS conformance"
-_CHARACTER: Final = 6.5
-"""The width that the badge gives to one character, in pixels."""
+_CHARACTER: Final = 6.8
+_WIDTHS: Final = dict.fromkeys(" ,flr", 3.6) | {"%": 10.5, "m": 10.5}
+"""The widths of the badge's characters in pixels, if they differ much from ``_CHARACTER``."""
 _PADDING: Final = 6
 _NEARLY: Final = 90
 """The lowest score, in percent, for a yellow badge instead of a red one."""
@@ -123,7 +124,7 @@ class Scorecard(NamedTuple):
     def as_badge(self) -> str:
         """Return a self-contained SVG badge with the number of passed levels and the score."""
         texts = (_LABEL, f"{self._levels}, {self.percent}%")
-        widths = [round(len(text) * _CHARACTER) + 2 * _PADDING for text in texts]
+        widths = [round(sum(_WIDTHS.get(each, _CHARACTER) for each in text)) + 2 * _PADDING for text in texts]
         size = {"width": str(sum(widths)), "height": "20", "role": "img", "aria-label": ": ".join(texts)}
         svg = ET.Element("svg", {"xmlns": "http://www.w3.org/2000/svg", **size})
         ET.SubElement(svg, "title").text = self.summary

@@ -199,7 +199,7 @@ def survey(
     for stage in _STAGES:
         entries = [basics[name] for name in stage if found.may_need(basics[name])]
         outcomes = check(entries)
-        # A wrong verdict here would hide a whole level, so each failure is confirmed. A cluster has had time enough.
+        # A wrong verdict here would hide a whole level, so each failure is confirmed. Cluster vectors already retry.
         again = check([each.entry for each in outcomes if _has_failed(each) and not each.entry.vector.servers])
         for outcome in {each.entry.name: each for each in [*outcomes, *again]}.values():
             found.note(outcome, required)

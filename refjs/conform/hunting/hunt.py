@@ -195,7 +195,7 @@ class Hunt:
             self._note_outcomes(report.outcomes)
 
     def _note_outcomes(self, outcomes: Sequence[Outcome], *, whole: bool = True) -> None:
-        """Record verdicts. Unless ``whole`` is set, too few vectors have run to tell that a feature is missing."""
+        """Record verdicts. Unless ``whole`` is set, too few vectors have run to show that a feature is missing."""
         verdicts = self.results.verdicts
         if verdicts is not None and outcomes:
             verdicts.outcomes += outcomes

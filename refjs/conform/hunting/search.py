@@ -59,7 +59,7 @@ class Search(NamedTuple):
 
 
 class Caught(NamedTuple):
-    """A message that reports a new difference and the case that revealed it. ``minimal`` tells if it was shrunk."""
+    """A message that reports a new difference and the case that showed it. ``minimal`` is set if it was shrunk."""
 
     need: Need
     finding: Finding

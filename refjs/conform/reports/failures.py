@@ -61,7 +61,7 @@ def of_vectors(report: Report, cases: Mapping[str, Case]) -> list[Deviation]:
 
 
 def of_outcome(outcome: Outcome, case: Case | None = None, *, is_served: Callable[[str], bool]) -> list[Deviation]:
-    """Return the failures of one vector. ``is_served`` tells whether the server ever responded to a feature."""
+    """Return the failures of one vector. ``is_served`` returns whether the server ever responded to a feature."""
     return _distinct(_of_vector(outcome, case, is_served))
 
 

@@ -21,7 +21,7 @@ from refjs.conform.reports import rules
 from refjs.conform.reports.contrast import Kind, contrast_of
 from refjs.conform.reports.judgement import Judgement
 from refjs.conform.reports.scripts import Scripts
-from refjs.conform.reports.severity import MEANINGS
+from refjs.conform.reports.severity import MEANINGS, ORDER
 from refjs.conform.reports.steps import capitalised, plain, settings_in_words, steps_in_words
 from refjs.conform.reports.summary import sentence, title_of
 from refjs.conform.run import Verdict
@@ -92,7 +92,7 @@ def as_page(judged: Judgement, scripts: Mapping[str, Scripts]) -> str:
 
 
 def _lead(judged: Judgement) -> str:
-    text = f"{counted(len(judged.new), 'deviation')} from nats-server's behaviour." if judged.new else "No deviations."
+    text = f"{counted(len(judged.new), 'deviation')} from the expected behaviour." if judged.new else "No deviations."
     if len(judged.new) > 1:
         text += " They are ordered by level and severity, so fix the first one first."
     if judged.card is not None:
@@ -109,7 +109,8 @@ def _class(name: str, value: str) -> str:
 def _filters(findings: Sequence[Deviation]) -> Iterator[str]:
     for name, value_of in _FILTERS.items():
         yield f"<fieldset><legend>{name}</legend><label><input type=radio name={name} checked> all</label>"
-        for value, count in Counter(map(value_of, findings)).items():
+        ordered = sorted(findings, key=lambda each: ORDER[each.severity]) if name == "severity" else findings
+        for value, count in Counter(map(value_of, ordered)).items():
             button = f"<input type=radio name={name} id={_class(name, value)}>"
             yield f"<label>{button} {value} <small>{count}</small></label>"
         yield "</fieldset>"
@@ -129,10 +130,10 @@ def _article(finding: Deviation, scripts: Scripts | None, *, is_open: bool) -> s
         f'<details class="finding {classes}" id="{_text(finding.id)}"{" open" if is_open else ""}>',
         f"<summary>{label} {_with_code(sentence(finding))}</summary>",
     ]
+    parts += ["<dl>", *(f"<dt>{name}<dd>{value}" for name, value in _details(finding)), "</dl>"]
     for rule in finding.rules[:1]:
         guess = " <small>(found by keyword search)</small>" if finding.guessed else ""
         parts.append(f"<p class=rule><b>{_text(rule)}</b>{guess} {_with_code(rules.text_of(rule))}</p>")
-    parts += ["<dl>", *(f"<dt>{name}<dd>{value}" for name, value in _details(finding)), "</dl>"]
     parts += _failures(finding) if len(finding.failures) > 1 else ()
     parts += () if scripts is None else _scripts(scripts, finding)
     return "\n".join([*parts, f"<p><small>{_text(_facts(finding))}</small></p></details>"])
@@ -148,7 +149,7 @@ def _details(finding: Deviation) -> Iterator[tuple[str, str]]:
     if finding.fatal:
         yield (
             "server log" if finding.log else "error",
-            f"<pre>{_text(finding.log or str(finding.came), lines=True)}</pre>",
+            f"<pre>{_text(finding.log.expandtabs(4) or str(finding.came), lines=True)}</pre>",
         )
     elif not finding.missing:
         yield "expected", f"<pre>{_json(finding.expected)}</pre>"
@@ -201,8 +202,9 @@ def _untried(judged: Judgement) -> Iterator[str]:
 
 
 def _table(card: Scorecard) -> str:
-    rows = (f"<tr><th>{row.cells[0]}" + "".join(f"<td>{cell}" for cell in row.cells[1:]) for row in card.rows)
-    return f"<table><tr><th>level<td>result<td>passed<td>failed<td>not run<td>findings{''.join(rows)}</table>"
+    head = "<thead><tr><th>level<th>result<th>passed<th>failed<th>not run<th>findings</thead>"
+    rows = (f"<tr class={_class('result', row.result)}><td>{'<td>'.join(row.cells)}" for row in card.rows)
+    return f"<div class=scorecard><table>{head}{''.join(rows)}</table></div>"
 
 
 def _json(value: Json) -> str:

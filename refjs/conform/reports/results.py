@@ -17,7 +17,7 @@ from refjs.lazy_dataclass import dataclass
 class Results:
     """Everything that a report describes.
 
-    ``url`` and ``start`` tell how to reach or start the server in order to run the reproductions, of which ``jobs`` run
+    ``url`` and ``start`` say how to reach or start the server in order to run the reproductions, of which ``jobs`` run
     at a time. If both are None, no reproduction is run. ``url`` and ``start`` may contain secrets.
     """
 

@@ -97,7 +97,7 @@ def _details(finding: Deviation, *, verbose: bool) -> Iterator[tuple[str, Sequen
     if settings := settings_in_words(finding):
         yield "settings", [shorten(settings)]
     if finding.fatal:
-        yield "log", finding.log.splitlines()[: None if verbose else _LOG_LINES] or [str(finding.came)]
+        yield "log", finding.log.expandtabs(4).splitlines()[: None if verbose else _LOG_LINES] or [str(finding.came)]
     elif not finding.missing:
         yield "at", [f"{finding.lane} {finding.place}".rstrip()] if finding.vector else []
         yield "expected", [_shown(finding.expected)]
