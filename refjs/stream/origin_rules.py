@@ -14,7 +14,7 @@ from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.stream.function_rules import transform_fault
 from refjs.stream.origins import source_key
-from refjs.subject.grammar import collides, is_valid_config_subject, is_valid_literal
+from refjs.subject.grammar import collides, is_subset, is_valid_config_subject, is_valid_literal
 from refjs.subject.interest import Interest
 from refjs.types.config import NOT_IN_NAME, ExternalStream, SourceConsumer, StreamConfig, StreamSource, SubjectTransform
 from refjs.types.profile import DEFAULT, Profile
@@ -70,7 +70,7 @@ def _check_mirror_filters(config: StreamConfig, mirror: StreamSource) -> ApiErro
             return table.MIRROR_INVALID_SUBJECT_FILTER.filled(f"invalid subject {transform.src}")
         if fault := transform_fault(transform):
             return table.MIRROR_INVALID_TRANSFORM_DESTINATION.filled(fault)
-    return table.MIRROR_OVERLAPPING_SUBJECT_FILTERS if _overlap(mirror.subject_transforms) else None
+    return table.MIRROR_OVERLAPPING_SUBJECT_FILTERS if _overlap(mirror.subject_transforms, partly=True) else None
 
 
 def _fit(config: StreamConfig, origin: StreamConfig, *, pedantic: bool) -> ApiError | None:
@@ -114,7 +114,7 @@ def _check_source(source: StreamSource, profile: Profile) -> ApiError | None:
             return table.SOURCE_INVALID_SUBJECT_FILTER.filled(f"invalid subject {transform.src}")
         if fault := transform_fault(transform):
             return table.SOURCE_INVALID_TRANSFORM_DESTINATION.filled(fault)
-    return table.SOURCE_OVERLAPPING_SUBJECT_FILTERS if _overlap(source.subject_transforms) else None
+    return table.SOURCE_OVERLAPPING_SUBJECT_FILTERS if _overlap(source.subject_transforms, partly=False) else None
 
 
 def _check_repeated(key: str, source: StreamSource, seen: set[str], consumers: set[str]) -> ApiError | None:
@@ -182,13 +182,18 @@ def _is_consumer(source: StreamSource, consumer: SourceConsumer) -> bool:
     return not (source.filter_subject or source.opt_start_seq or source.opt_start_time is not None)
 
 
-def _overlap(transforms: list[SubjectTransform]) -> bool:
+def _overlap(transforms: list[SubjectTransform], *, partly: bool) -> bool:
+    """Return whether one filter covers another. With ``partly``, one common subject is enough."""
     sources = [(transform.src or ">").encode() for transform in transforms]
     patterns: Interest[int] = Interest()
     for index, source in enumerate(sources):
         patterns.insert(source, index)
     repeated = len(set(sources)) < len(sources)
-    return repeated or any(len(patterns.patterns_colliding(source)) > 1 for source in sources)
+    return repeated or any(
+        other != source and (partly or is_subset(source, other))
+        for source in sources
+        for other in patterns.patterns_colliding(source)
+    )
 
 
 def _check_deliver(external: ExternalStream) -> ApiError | None:

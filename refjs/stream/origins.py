@@ -16,17 +16,8 @@ _ANY: Final = ">"
 _PARTS_MIN: Final = 4
 _IDENTITY: Final = 5
 """The index of the optional identity field in the ``Nats-Stream-Source`` header."""
-_DROPPED: Final = (
-    b"Nats-Expected-Stream",
-    b"Nats-Expected-Last-Sequence",
-    b"Nats-Expected-Last-Subject-Sequence",
-    b"Nats-Expected-Last-Subject-Sequence-Subject",
-    b"Nats-Expected-Last-Msg-Id",
-    b"Nats-Batch-Id",
-    b"Nats-Batch-Sequence",
-    b"Nats-Batch-Commit",
-)
-"""The headers that apply only to the origin stream and are removed from a copied message (STR-MIR-004)."""
+_DROPPED: Final = (b"Nats-Expected-", b"Nats-Batch-")
+"""The prefixes of the headers that apply only to the origin stream, which a copy loses (STR-MIR-004)."""
 
 
 def source_key(source: StreamSource) -> str:
@@ -53,7 +44,8 @@ def as_copied(header_size: int, body: bytes) -> tuple[int, bytes]:
     """Return the header size and body of a message, without the headers that apply only to the origin stream."""
     if header_size == 0 or body.find(b"\r\nNats-", 0, header_size) < 0:
         return header_size, body
-    block = headers.without(body[:header_size], _DROPPED)
+    block = body[:header_size]
+    block = headers.without(block, [name for name, _ in headers.parse(block) if name.startswith(_DROPPED)])
     return len(block), block + body[header_size:]
 
 

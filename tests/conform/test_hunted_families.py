@@ -12,7 +12,7 @@ import pytest
 from refjs.conform import OwnedServer, catalogue
 from refjs.conform.families import hunted
 from refjs.conform.hunting.check import check
-from refjs.conform.hunting.comparisons import Target, restarter
+from refjs.conform.hunting.comparisons import Target
 from refjs.conform.hunting.scripts import Need, generated, need_of
 from refjs.conform.hunting.trace_command import describe
 from refjs.conform.levels import is_exclusive
@@ -58,6 +58,6 @@ def test_the_released_server_agrees(need: Need, nats_server_binary: Path) -> Non
     traces = {
         case.name: case.trace for case in [each for each in hunted.cases() if need_of(each.trace) is need][::SAMPLE]
     }
-    with OwnedServer(f"{nats_server_binary} -a 127.0.0.1 -js -p {{port}} -sd {{store}}") as server:
-        differences = check(Target(server.url, restart=restarter(server)), traces)
+    with OwnedServer(f"{nats_server_binary} -c {{config}} {{earlier:{nats_server_binary}}}") as server:
+        differences = check(Target(server.url).owning(server), traces)
     assert not differences, "\n".join(f"{name}\n{describe(finding)}" for name, finding in differences.items())

@@ -14,7 +14,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple, TypeAlias, final
 
-from refjs.conform.hunting.scheduler import FAST, SLOWER, Comparison
+from refjs.conform.hunting.scheduler import FAST, Comparison
 from refjs.conform.hunting.scripts import Need
 from refjs.conform.link import SocketLink, TargetError
 from refjs.conform.owned import OwnedServer, setups
@@ -280,9 +280,7 @@ def _find_timed(target: Target, trace: Trace, speed: int, recording: Recording, 
     """Compare the recording of a slowed-down trace with refjs. The returned finding holds the original trace."""
     factor = target.factors[speed]
     jitter = jitter and speed != FAST
-    # A whole batch waits for a restarting server, so a small delay there is not worth a slow run to confirm it.
-    leeway = max(factor, target.factors[SLOWER]) if recording.absences else factor
-    finding = find(stretched(trace, factor), recording, leeway, target.profile, jitter=jitter, strict=target.strict)
+    finding = find(stretched(trace, factor), recording, factor, target.profile, jitter=jitter, strict=target.strict)
     return finding and finding._replace(trace=trace)
 
 
@@ -312,8 +310,8 @@ class InTime(_Concurrent):
 class Interrupted(Comparison):
     """Plays traces that restart the server. The traces run in batches, so that one restart serves many traces.
 
-    Each trace gets exactly the restarts that it asks for. A kill in place of a clean shutdown would hide the bugs in the
-    files that only a clean shutdown writes.
+    Each trace gets exactly the restarts that it asks for. A kill in place of a clean shutdown would hide the bugs in
+    the files that only a clean shutdown writes.
     """
 
     def __init__(self, target: Target) -> None:

@@ -79,7 +79,7 @@ def generated(need: Need, profile: Profile, seed: int) -> Iterator[Case]:
 
 
 def _in_batches(chosen: Iterable[Case]) -> list[Case]:
-    """Reorder cases into runs with the same restarts and a similar duration. The first run of every kind comes first."""
+    """Reorder cases into runs with the same restarts and a similar duration. Each kind gets a run in turn."""
     groups: dict[tuple[tuple[Restart, ...], int], list[Case]] = {}
     for case in chosen:
         groups.setdefault((restarts_of(case.trace), case.trace.end // _SIMILAR), []).append(case)

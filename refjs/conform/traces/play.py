@@ -57,7 +57,7 @@ _UNHURRIED: Final = ("$JS.API.CONSUMER.MSG.NEXT.", "$JS.API.CONSUMER.RESET.", "$
 
 _TIMEOUT: Final = 5 * SECOND
 _PATIENCE: Final = 200 * MILLISECOND
-"""How long a test case with restarts waits for the response to a publish or a pull request, which may get none.
+"""How long a test case with restarts waits for the response to a publish, a pull request or an ack, which may get none.
 
 Without the wait, the next step could overtake the request inside a busy server.
 """
@@ -158,6 +158,8 @@ class Player:
         self._delay: Nanos = 0
         self._next = 0
         self._is_patient = checks and has_restarts(trace)
+        self._is_acked = self._is_patient and not any("no_ack" in _fields(step) for step in trace.steps)
+        """Whether a publish normally gets a response, so that a longer wait for it rarely delays a batch."""
         self._timeout = _TIMEOUT
         self._awaited = ""
         self.setup = Setup()
@@ -257,13 +259,16 @@ class Player:
         if step.lane and is_prompt(step.subject):
             self._awaited, self._timeout = step.lane, _TIMEOUT
         elif self._is_patient and step.lane.startswith(_PATIENT):
-            self._awaited, self._timeout = step.lane, _PATIENCE
+            is_acked = self._is_acked and not step.subject.startswith("$JS.") and "Nats-Batch-Id" not in step.headers
+            self._awaited, self._timeout = step.lane, SECOND if is_acked else _PATIENCE
         return self._publish(subject, step.lane, block, self._fill(_body_of(step)))
 
     def _ack(self, step: Ack) -> bytes:
         delivered = sorted(self._deliveries.get((step.account, self._fill_text(step.consumer)), {}), key=_consumer_seq)
         if not delivered:
             return b""
+        if self._is_patient and step.lane and step.text in {"+ACK", "+TERM"}:
+            self._awaited, self._timeout = step.lane, _PATIENCE
         return self._publish(delivered[step.nth % len(delivered)], step.lane, b"", self._fill(step.text))
 
     def _confirm(self, step: Confirm) -> bytes:
@@ -323,7 +328,7 @@ class Player:
         return step
 
     def accounts(self) -> Mapping[str, str]:
-        """Return the server's name for each account, keyed by the name that steps use. Without accounts, it is empty."""
+        """Map the name that steps use for each account to the server's name, which is empty without accounts."""
         names = [account.name for account in self.setup.accounts] or [""]
         return {"": names[0], **{name.removeprefix(self.recording.prefix): name for name in names[1:]}}
 
@@ -600,6 +605,10 @@ def hear(link: Link, players: Mapping[str, Player], until: Nanos) -> list[str]:
         if answer:
             link.send(arrival.conn, answer)
     return list(heard)
+
+
+def _fields(step: Step) -> Mapping[str, Json]:
+    return step.json if isinstance(step, Request) and isinstance(step.json, dict) else {}
 
 
 def _body_of(step: Request) -> str:

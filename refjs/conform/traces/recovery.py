@@ -32,13 +32,18 @@ def corrected(ours: Observations, theirs: Observations, tolerance: int, *, kille
     }
 
 
+def reencrypts(trace: Trace) -> bool:
+    """Return whether a trace changes the key or the cipher. nats-server then rebuilds its state, as after a kill."""
+    return len({(setup.key, setup.cipher) for setup in setups_of(trace)}) > 1
+
+
 def after_conversion(trace: Trace, lanes: Observations) -> Observations:
     """Remove the values that cannot be compared if a server opens a store of other settings or another program.
 
     These values are the responses of the earlier program, the metadata in which a server records its release, and the
     creation times, which nats-server loses when it re-encrypts a store.
     """
-    if len({(setup.key, setup.cipher) for setup in setups_of(trace)}) > 1:
+    if reencrypts(trace):
         lanes = {lane: [_without(each, "created") for each in heard] for lane, heard in lanes.items()}
     is_earlier = False
     earlier: set[str] = set()

@@ -16,10 +16,11 @@ from refjs.conform.traces.compare import Mismatch, Observations, compare_as, obs
 from refjs.conform.traces.moments import after, moved
 from refjs.conform.traces.normalize import said
 from refjs.conform.traces.play import Recording
-from refjs.conform.traces.recovery import after_conversion, corrected
+from refjs.conform.traces.recovery import after_conversion, corrected, reencrypts
 from refjs.conform.traces.run import TOLERANCE, Finding, shifted, try_here
 from refjs.conform.traces.trace import Restart, Step, Trace
 from refjs.types.profile import DEFAULT, Profile
+from refjs.types.units import MILLISECOND
 
 _SHIFTS: Final = 4
 _EARLY: Final = 4
@@ -40,12 +41,16 @@ def find(
     """
     played = at_times(trace, recording)
     restarts, tolerance = bool(recording.absences), factor * TOLERANCE
-    theirs = after_conversion(trace, said(observe(recording), restarts=restarts))
+    # A stall of the machine delays a whole batch, which cannot be retried cheaply. It also shows as a late step.
+    leeway = tolerance + (2 * TOLERANCE + recording.late // MILLISECOND if restarts else 0)
+    theirs = said(observe(recording), restarts=restarts)
 
     def differs(played: Trace) -> tuple[Observations, Mismatch | None]:
-        ours = after_conversion(trace, said(try_here(played, profile), restarts=restarts))
-        known = corrected(ours, theirs, tolerance, killed=recording.killed) if restarts else theirs
-        return ours, compare_as(profile, ours, known, tolerance, strict=strict)
+        ours = said(try_here(played, profile), restarts=restarts)
+        known = corrected(ours, theirs, tolerance, killed=recording.killed or reencrypts(trace)) if restarts else theirs
+        return ours, compare_as(
+            profile, after_conversion(trace, ours), after_conversion(trace, known), leeway, strict=strict
+        )
 
     ours, mismatch = differs(played)
     if mismatch is None:
@@ -56,7 +61,7 @@ def find(
     )
     if jitter and any(differs(each)[1] is None for each in others):
         return None
-    return Finding(trace, mismatch, ours, theirs)
+    return Finding(trace, mismatch, after_conversion(trace, ours), after_conversion(trace, theirs))
 
 
 def shifted_earlier(trace: Trace, time: int) -> Trace:

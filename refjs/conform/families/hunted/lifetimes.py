@@ -144,12 +144,14 @@ class _Lifetime:
 
     def _thin_out(self) -> None:
         """Delete a run of messages, which empties blocks or leaves only the records of earlier deletes in them."""
-        last = self._chance.choice((self._published, self._chance.randint(1, self._published)))
+        # A kill can restore deleted messages in nats-server if its last block became empty (docs/divergences.md).
+        newest = self._published - any(self._kills)
+        last = self._chance.choice((newest, self._chance.randint(1, newest)))
         seqs = list(range(max(last - self._chance.randint(2, 9), 0) + 1, last + 1))
         self._chance.shuffle(seqs)
         for seq in seqs[self._chance.randrange(2) :]:
             self.trace.ask("STREAM.MSG.DELETE.%S", {"seq": seq, "no_erase": bool(self._chance.randrange(4))})
-        if not self._chance.randrange(3):
+        if not any(self._kills) and not self._chance.randrange(3):
             self._remove("%S")
 
     def _consume(self) -> None:

@@ -13,8 +13,11 @@ _EACH: Final = 8
 """The number of cases for each theme. The cases take turns at the patterns of clean shutdowns and kills."""
 _THEMES: Final = ("removals", "thinning", "consumers", "workqueue")
 _WITHOUT_CONSUMERS: Final = ("removals", "thinning", "limits")
-"""The themes for a key rotation, in which nats-server loses its consumers (docs/divergences.md)."""
-_COMPACTING: Final = 5
+"""The themes for a key rotation, in which nats-server loses its consumers (docs/divergences.md).
+
+They also apply to frequent fsyncs, which delay consumers unpredictably.
+"""
+_COMPACTING: Final = 4
 """A short sync interval gets this many times as many cases, because only then does nats-server compact blocks."""
 _OLD, _NEW = "first-key", "second-key"
 _AES: Final = Setup(key=_OLD, cipher="aes")
@@ -54,7 +57,8 @@ def cases() -> Iterator[Case]:
     """Yield random histories of streams and consumers for each change of the settings."""
     for name, (setups, subject) in _CHANGES.items():
         rule = "CFG-JS-005" if any(setup and setup.key for setup in setups) else "STR-SEQ-004"
-        for theme in _WITHOUT_CONSUMERS if any(setup and setup.prev_key for setup in setups) else _THEMES:
+        is_plain = not any(setup and (setup.prev_key or setup.sync_interval) for setup in setups)
+        for theme in _THEMES if is_plain else _WITHOUT_CONSUMERS:
             for number in range(_EACH * (_COMPACTING if name == "compaction" else 1)):
                 trace = history(theme, f"{name} {number}", number // 2, _KILLS[number % 2], setups)
                 yield trace.case(f"stores/{name}/{theme}/{number}", f"{subject} keeps its streams and consumers.", rule)

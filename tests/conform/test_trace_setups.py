@@ -1,0 +1,187 @@
+"""Traces that configure their server: accounts, limits, encryption and an earlier program."""
+
+from __future__ import annotations
+
+import sys
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from refjs.conform import OwnedServer
+from refjs.conform.families.hunted import accounts, stores
+from refjs.conform.hunting import comparisons
+from refjs.conform.hunting.check import check
+from refjs.conform.hunting.comparisons import RESTARTING, Interrupted, Target
+from refjs.conform.hunting.scheduler import FAST
+from refjs.conform.hunting.scripts import Need, Part
+from refjs.conform.hunting.search import Caught, Fatal, Message, Search, Searcher, Untried
+from refjs.conform.hunting.shrink import shrink
+from refjs.conform.hunting.trace_command import describe
+from refjs.conform.matching import Json
+from refjs.conform.owned import setups
+from refjs.conform.traces import trace as traces
+from refjs.conform.traces.builder import TraceBuilder
+from refjs.conform.traces.compare import Mismatch, body_of
+from refjs.conform.traces.run import Finding, play_here
+from refjs.conform.traces.setup import Account, Import, Limits, Setup
+from refjs.conform.traces.trace import Trace, TraceError, restarts_of, setups_of
+from refjs.types.profile import DEFAULT
+
+SERVE: Final = f"{sys.executable} -m refjs serve"
+TWO: Final = Setup(accounts=(Account(name="A"), Account(name="B")))
+
+
+def configured(setup: Setup) -> TraceBuilder:
+    """Return a trace that starts by configuring the server."""
+    trace = TraceBuilder()
+    trace.restart(setup=setup)
+    return trace
+
+
+def code(trace: TraceBuilder, lane: str) -> Json:
+    """Return the error code with which refjs answers a request, or None."""
+    error = body_of(play_here(trace.trace())[lane][0]).get("error")
+    return error["err_code"] if isinstance(error, dict) else None
+
+
+def test_each_account_has_its_own_connection() -> None:
+    """A stream exists only in its account, and an import's subscription survives a restart."""
+    imports = (Import(kind="stream", account="A", subject="%.a", to="%.in"),)
+    trace = configured(Setup(accounts=(Account(name="A"), Account(name="B", imports=imports))))
+    trace.create(storage="file")
+    trace.account = "B"
+    missing, heard = trace.look(), trace.subscribe("%.>")
+    trace.restart()
+    trace.publish("%.a", "x")
+    trace.publish("%.b", "x")
+    usage = trace.ask("INFO")
+    lanes = play_here(traces.decode(traces.encode(trace.trace())))
+    assert code(trace, missing) == 10059
+    assert [each["subject"] for each in lanes[heard] if isinstance(each, dict)] == ["%.in"]
+    assert body_of(lanes[usage][0])["streams"] == 1
+
+
+def test_a_trace_file_names_only_its_own_accounts() -> None:
+    """A step in an unknown account is refused when the file is read."""
+    trace = configured(TWO)
+    trace.account = "C"
+    trace.look()
+    with pytest.raises(TraceError, match="no set-up has 'C'"):
+        traces.decode(traces.encode(trace.trace()))
+
+
+@pytest.mark.req("CFG-JS-003")
+def test_the_order_of_account_limits() -> None:
+    """The consumer limit comes before the sizes, and the sizes are checked even for a missing stream."""
+    limits = Limits(max_consumers=1, max_memory=100, max_bytes_required=True)
+    trace = configured(Setup(accounts=(Account(name="A", limits=limits),)))
+    trace.create(max_bytes=100)
+    lanes = [
+        trace.create("%T", max_bytes=900, max_consumers=3),
+        trace.create("%T", max_bytes=900, max_age=-1),
+        trace.create("%T"),
+        trace.update("%T"),
+    ]
+    assert [code(trace, lane) for lane in lanes] == [10026, 10028, 10113, 10113]
+
+
+@pytest.mark.req("STR-SRC-002", "STR-SRC-004")
+def test_a_source_allows_partly_overlapping_filters_and_drops_headers_by_prefix() -> None:
+    """Only a mirror refuses the filters, and no header whose name starts with ``Nats-Expected-`` is copied."""
+    trace = TraceBuilder()
+    trace.create()
+    trace.publish("%.b.a", "x", headers={"Nats-Expected-Note": "1", "Note": "2"})
+    origin = {"name": "%S", "subject_transforms": [{"src": each, "dest": ""} for each in ("%.b.*", "%.*.a")]}
+    mirror = trace.create("%M", subjects=None, mirror=origin)
+    trace.create("%T", subjects=None, sources=[origin])
+    trace.wait(500)
+    lane = trace.ask("STREAM.MSG.GET.%T", {"seq": 1})
+    copy = str(body_of(play_here(trace.trace())[lane][0])["message"])
+    assert (code(trace, mirror), "Note: 2" in copy, "Nats-Expected" in copy) == (10152, True, False)
+
+
+def test_traces_share_only_the_restarts_that_they_ask_for(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A clean shutdown never becomes a kill, and a trace never gets the settings of another trace."""
+    batches: list[list[str]] = []
+
+    def play(_link: object, _traces: object, prefixes: list[str], *_: object, **__: object) -> list[object]:
+        batches.append([names[prefix] for prefix in prefixes])
+        return []
+
+    monkeypatch.setattr(comparisons, "play", play)
+    comparison, names = Interrupted(Target("nats://127.0.0.1:1")), dict[str, str]()
+    for name in ("stop", "kill", "stop kill", "stop stop", "aes", "aes stop", "chacha"):
+        trace = TraceBuilder()
+        for word in name.split():
+            trace.restart(kill=word == "kill", setup=None if word in {"stop", "kill"} else Setup(key="k", cipher=word))
+        names[comparison.begin(trace.trace(), FAST)] = name
+    for _ in range(5):
+        comparison.turn()
+    assert batches == [["stop", "stop kill"], ["kill"], ["stop stop"], ["aes", "aes stop"], ["chacha"]]
+
+
+@pytest.mark.parametrize("needs_key", [False, True])
+def test_shrinking_keeps_all_set_ups_or_none(*, needs_key: bool) -> None:
+    """A server would lose its streams if only the set-up with ``prev_key`` were removed."""
+    trace = configured(Setup(key="old"))
+    trace.restart(setup=Setup(key="new", prev_key="old"))
+    trace.restart(setup=Setup(key="new"))
+    lane = trace.look()
+
+    def differs(played: Trace) -> Finding | None:
+        shown = any(getattr(step, "lane", "") == lane for step in played.steps) and (setups_of(played) or not needs_key)
+        return Finding(played, Mismatch(lane, "[0]", 1, 2), {}, {}) if shown else None
+
+    first = differs(trace.trace())
+    assert first is not None
+    task = shrink(first)
+    batch = next(task)
+    with pytest.raises(StopIteration) as ended:  # noqa: PT012 (the task ends inside the loop)
+        while True:
+            batch = task.send([differs(each) for each in batch.traces])
+    assert (len(setups_of(ended.value.value.trace)), len(restarts_of(ended.value.value.trace))) == (3 * needs_key,) * 2
+
+
+@pytest.mark.long
+def test_a_server_without_a_configuration_file_is_not_failed(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The search reports each kind of set-up as not tried, and finds nothing."""
+    cases = [next(accounts.cases()), next(stores.cases()), next(c for c in stores.cases() if "/upgrade/" in c.name)]
+    monkeypatch.setattr("refjs.conform.hunting.search.generated", lambda *_: cases)
+    sent: list[Message] = []
+    command = f"{SERVE} -a 127.0.0.1 -js -p {{port}} -sd {{store}}"
+    Searcher(Search(Need.RESTARTS, "", command, DEFAULT.release, 1, 60.0, part=Part.SETUPS), sent.append).run()
+    assert [each for each in sent if isinstance(each, Untried | Caught | Fatal)] == [
+        Untried("The hunt did not try 1 generated case with accounts. The start command has no {config}."),
+        Untried("The hunt did not try 1 generated case with encryption. The start command has no {config}."),
+        Untried(
+            "The hunt did not try 1 generated case with a store of an earlier program."
+            " The start command has no {earlier:PROGRAM}."
+        ),
+    ]
+
+
+@pytest.mark.slow
+def test_an_adapter_may_decline_or_drop_the_settings(tmp_path: Path) -> None:
+    """Declined settings and ignored accounts are obstacles, and the server runs again after each."""
+    adapter = tmp_path / "adapter.py"
+    adapter.write_text(
+        "import json, sys\ns = json.load(sys.stdin)\ns.pop('accounts', None)\n"
+        "sys.exit(77) if 'key' in s['jetstream'] else print(json.dumps(s))\n"
+    )
+    with OwnedServer(f"{SERVE} -c {{config:{sys.executable} {adapter}}}") as server:
+        assert "declined the settings" in setups.obstacle(server, Setup(key="k"))
+        assert "ignores the accounts" in setups.obstacle(server, TWO)
+        assert setups.obstacle(server, Setup(sync_interval="always")) == ""
+
+
+@pytest.mark.slow
+def test_a_server_that_ignores_an_earlier_store_is_found(tmp_path: Path) -> None:
+    """The earlier program stores elsewhere, so the upgrade loses everything. The cases with accounts pass."""
+    earlier = tmp_path / "earlier.sh"
+    earlier.write_text(f'sed "s|/store|/elsewhere|" "$5" > "$5.old"\nexec {SERVE} -c "$5.old"\n')
+    upgrade = next(case for case in stores.cases() if "/upgrade/consumers/" in case.name)
+    cases = [upgrade, *(case for case in accounts.cases() if case.name.endswith(("same names/0", "tiers/0")))]
+    with OwnedServer(f"{SERVE} -c {{config}} {{earlier:sh {earlier}}}") as server:
+        found = check(Target(server.url, factors=RESTARTING).owning(server), {case.name: case.trace for case in cases})
+    assert list(found) == [upgrade.name], "\n".join(map(describe, found.values()))
