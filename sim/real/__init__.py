@@ -8,5 +8,4 @@ in real time, and every route and client connection passes through the simulated
 - ``processes`` starts and signals the servers, and ``watchdog`` kills them if this process dies.
 - ``cluster`` is the deployment on which the faults act.
 - ``monitoring`` samples leaders and counters, and ``final_state`` reads every replica at the end.
-- ``plans`` holds plans that reproduce published failures of nats-server.
 """

@@ -1,0 +1,18 @@
+# One bit flips in the metadata snapshot on two of five servers, which then delete their replicas as orphans.
+# The earlier clean restarts make those servers write a snapshot.
+# Affects nats-server 2.12.1: https://github.com/nats-io/nats-server/issues/7556
+scenario: damaged_disk
+seed: 9 # With this seed, `last` selects the snapshot on both servers.
+setup: {servers: 5, sync_interval: always}
+clients:
+- {at_ms: 0, do: add_stream, replicas: 5}
+- {at_ms: 0, do: publish, client: p1, count: 300, every_ms: 200}
+faults:
+- {at_ms: 6000, lasting_ms: 3000, fault: lame_duck, target: n1, grace_ms: 2500}
+- {at_ms: 6000, lasting_ms: 3000, fault: lame_duck, target: n2, grace_ms: 2500}
+- {at_ms: 14000, lasting_ms: 1, fault: hand_over, to: n5}
+- {at_ms: 18000, lasting_ms: 500, fault: bit_flips, target: n1, files: meta, bits: 1, last: true}
+- {at_ms: 18000, lasting_ms: 500, fault: bit_flips, target: n2, files: meta, bits: 1, last: true}
+- {at_ms: 26000, lasting_ms: 1, fault: hand_over, to: n1}
+heal_ms: 28000
+end_ms: 70000
