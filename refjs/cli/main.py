@@ -66,7 +66,7 @@ COMMANDS: Final = {
         "benchmarks.command", "dev", "benchmark refjs against nats-server", "bench --quick", unix_only=True
     ),
 }
-_UNIX_ONLY_SUBCOMMANDS: Final = (["sim", "campaign"], ["sim", "explore"])
+_UNIX_ONLY_SUBCOMMANDS: Final = (["sim", "campaign"], ["sim", "explore"], ["sim", "whatif"])
 
 _SERVER: Final = ("bcrypt", "cryptography", "h11", "nacl", "wsproto")
 _CONFORM: Final = ("jsonschema", "msgspec", "rich")
