@@ -23,7 +23,7 @@ from sim.analysis.divergence import first_divergence, plan_differences
 from sim.checkers.verdict import CheckResult, Exit
 from sim.commands.verdict_table import as_json, show
 from sim.histories.history import History, load
-from sim.histories.records import Record
+from sim.histories.records import Began, Record
 from sim.pictures import story
 from sim.plans.plan import BadPlanError, Plan, RecordedResult, in_words, load_plan, plan_of
 from sim.scenarios.custom import file_of
@@ -174,6 +174,8 @@ def _failing(args: Namespace) -> Run:
 def _plan_in(kept: Kept, path: Path) -> Plan:
     if kept.plan is None:
         raise BadPlanError(f"{path} was not recorded by the simulator, so it cannot be run again")
+    if kept.history is not None and next(kept.history.of(Began)).real:
+        raise BadPlanError(f"{path} was recorded on real servers; rerun its plan with `refjs sim run --plan --start`")
     return kept.plan
 
 

@@ -26,6 +26,8 @@ _LOG_TAIL: Final = 4096
 
 def parse_command(text: str, option: str) -> tuple[str, ...]:
     """Split a command line like a shell, or raise ``BadInputError`` if it cannot start a server."""
+    if not hasattr(os, "killpg") or not hasattr(signal, "SIGSTOP"):
+        raise BadInputError(f"{option} needs Unix signals; on Windows, run the command in WSL")
     try:
         words = shlex.split(text)
     except ValueError as error:
@@ -100,6 +102,7 @@ class Supervisor:
             self.send_signal(process, signal.SIGKILL)
         for process in list(self._running):
             self.kill(process)
+        self._watchdog.kill()
         self._watchdog.communicate()
         for each in self._reserved:
             each.close()

@@ -14,6 +14,8 @@ from pathlib import Path
 from time import process_time
 from typing import Final, final
 
+import msgspec
+
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 from sim.bad_input import BadInputError
 from sim.checkers.verdict import Kind, seconds
@@ -114,7 +116,8 @@ def run_real(  # noqa: PLR0913 - the arguments of ``run``, and one keyword for e
         if _NO_FILES.search(mark.detail)
     ]
     notes = [f"these settings of {config} were not used: {', '.join(tuning.ignored)}"] if tuning.ignored else []
-    run = Run(scenario.name, seed, plan, history, result, next(history.of(Ended)).at, process_time() - started)
+    ended = max(record.at for record in history.records if isinstance(record, Ended | Failed))
+    run = Run(scenario.name, seed, plan, history, result, ended, process_time() - started)
     more = played.versions, played.lag_ns, folder if is_kept else None
     return RealRun(run, tuple(not_played), (*notes, *played.notes), *more)
 
@@ -154,6 +157,8 @@ def _deferred_signals() -> Iterator[threading.Event]:
     finally:
         for number, handler in before.items():
             signal.signal(number, handler)
+    if interrupted.is_set():
+        raise KeyboardInterrupt
 
 
 def _play(supervisor: Supervisor, installation: Installation, plan: Plan, interrupted: threading.Event) -> _Played:
@@ -170,11 +175,17 @@ def _play(supervisor: Supervisor, installation: Installation, plan: Plan, interr
         cast = setup.server_names, clients, cluster.workload.consumers
         history.add(Began(plan.scenario, world.seed, *cast, plan=plan.as_data(), tags=plan.tags(), real=True))
         Nemesis(world, fleet.network, history, cluster).follow(plan)
-        cluster.start()
-        _run_phases(live, history, fleet, cluster, plan)
-        cluster.stop()
-        played = _Played(history.detached(), cluster.notes + _remarks(live, fleet, cluster), lag_ns=live.lag_ns)
-        _record_end(live, played, fleet, cluster)
+        played = _Played(history)
+        try:
+            cluster.start()
+            _run_phases(live, history, fleet, cluster, plan)
+            cluster.stop()
+            played = _Played(history.detached(), cluster.notes + _remarks(live, fleet, cluster), lag_ns=live.lag_ns)
+            _record_end(live, played, fleet, cluster)
+        except BadInputError:
+            raise
+        except (ValueError, msgspec.DecodeError) as error:
+            played.history.add(Failed(live.now, "server", (f"a client could not parse a response: {error}",)))
     for name, version in fleet.versions.items():
         played.versions[name] = version if first.get(name, version) == version else f"{first[name]} to {version}"
     return played

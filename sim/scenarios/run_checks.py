@@ -39,7 +39,7 @@ STANDS: Final = frozenset({"P4", "P5", "P8", "P10", "C5", "C8", "C9", "R2", "R9"
 _RUNS: Final = {
     "time": ("simulated time advances", Kind.STUCK),
     "core": ("the core raises no exception and its assertions hold", Kind.SAFETY),
-    "server": ("no server process exits on its own", Kind.SAFETY),
+    "server": ("no real server exits on its own or sends a malformed response", Kind.SAFETY),
     "clients": ("the clients' setup requests succeed", Kind.STUCK),
 }
 """The ways in which a simulation run itself can fail, keyed by the names that ``Failed`` records use."""

@@ -1,0 +1,1 @@
+"""Tests of runs against real server processes."""

@@ -1,0 +1,181 @@
+"""What a real run does before it starts a server: the plan to play, the configuration, and the checks of its input."""
+
+from __future__ import annotations
+
+import json
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from refjs.cli.main import main
+from refjs.server.conf.parser import parse_text
+from refjs.types.rng import Rng
+from sim import faults as f
+from sim.checkers.scope import not_checked
+from sim.histories.history import History
+from sim.histories.records import Began, Completed, Ended, Mark, Marked, Outcome, Reading
+from sim.plans.actions import AddStream, Crash, Play, usual
+from sim.plans.plan import Plan, check, load_plan
+from sim.real.configuration import read_tuning, render
+from sim.real.playable import playable, readable
+from sim.real.processes import RealHost, Store, Supervisor
+from sim.scenarios.registry import SCENARIOS
+from sim.scenarios.run_checks import check_run
+from sim.scenarios.scenario import generate_plan
+from sim.world.disk_corruption import files_of, flip_bits
+from sim.world.releases import Release
+from sim.world.settings import ServerSettings
+from sim.world.setup import Setup
+from tests.tools.tidy import ROOT
+
+PRODUCTION = """
+LIMIT: 2GB
+listen: 0.0.0.0:4222
+log_file: /var/log/nats.log
+Max_Payload: 64KB
+authorization { token: "s3cret" }
+leafnodes { remotes: [{url: "nats://user:s3cret@hub.example.com"}] }
+jetstream { store_dir: /data, max_file: $LIMIT, sync: "10s", key: "s3cret" }
+cluster { listen: 0.0.0.0:6222, routes: ["nats://prod.example.com"], pool_size: 5 }
+"""
+
+
+def test_a_fault_that_cannot_be_played_is_listed_with_its_substitute() -> None:
+    """A clock fault is dropped, and a power failure becomes a kill of each target."""
+    faults = f.Kill(1, 1), f.ClockDrift(2, 1), f.PowerFailure(3, 5, ("n1", "n2"))
+
+    plan, omitted = playable(Plan(10, 20, faults, usual()), can_upgrade=False)
+
+    assert plan.faults == (f.Kill(1, 1), f.Kill(3, 5, "n1"), f.Kill(3, 5, "n2"))
+    assert [(each.step, each.instead) for each in omitted] == [
+        (f.describe(faults[1]), ""),
+        (f.describe(faults[2]), "a kill"),
+    ]
+
+
+def test_an_upgrade_needs_a_second_command() -> None:
+    """Without a second command, an upgrade is listed and played as a rolling restart."""
+    plan = Plan(10, 20, (f.Upgrade(1, 6, ("n1", "n2"), Release.SAFE, 2),), usual())
+
+    assert playable(plan, can_upgrade=True)[0].faults == plan.faults
+    assert playable(plan, can_upgrade=False)[0].faults == (f.RollingRestart(1, 6, ("n1", "n2"), 2),)
+
+
+def test_the_steps_of_a_dropped_client_are_dropped_too() -> None:
+    """The played plan does not refer to a client that runs conformance scripts."""
+    clients = (*usual(), Play(0, "s", ("streams/*",)), Crash(5, "s", 1))
+
+    plan, omitted = playable(Plan(10, 20, (f.SlowClient(1, 1, "s"),), clients), can_upgrade=False)
+
+    assert (plan.clients, plan.faults, len(omitted)) == (usual(), (), 2)
+
+
+def test_real_servers_get_their_full_election_timeouts() -> None:
+    """A plan for shortened timeouts gets the normal deadlines, and a recovery phase that is long enough for them."""
+    plan, _ = playable(Plan(1_000, 5_000, (), usual(), Setup(quicker=10)), can_upgrade=False)
+
+    assert (plan.setup, plan.end_ms) == (Setup(), 36_000)
+
+
+@pytest.mark.parametrize("name", ["chaos", "fuzz", "maintenance", "corruption"])
+def test_a_played_plan_is_valid(name: str) -> None:
+    """Removing steps from a generated plan leaves a valid plan."""
+    for seed in range(5):
+        check(playable(generate_plan(SCENARIOS[name], seed), can_upgrade=False)[0])
+
+
+def test_streams_allow_direct_gets_unless_they_are_mirrored() -> None:
+    """A mirror must not inherit the right to answer for its origin."""
+    actions = readable((AddStream(0, "A"), AddStream(0, "B", mirror="A")))
+
+    assert [each.config for each in actions if isinstance(each, AddStream)] == [{}, {"allow_direct": True}]
+
+
+def test_only_the_tuning_of_an_operators_file_is_used(tmp_path: Path) -> None:
+    """No listener, remote, path or secret of a production file reaches a test server."""
+    (tmp_path / "nats.conf").write_text(PRODUCTION)
+    tuning = read_tuning(tmp_path / "nats.conf")
+    with closing(Supervisor()) as supervisor:
+        host = RealHost(supervisor, "n1", tmp_path, (), str)
+        text = render(host, tuning.syncing("always"), ServerSettings(tags=("a",)), {"n1": 7, "n2": 8}, accounts=False)
+
+    config = json.loads(text)
+    assert parse_text(text, "", {}).keys() == config.keys()
+    assert not [word for word in ("s3cret", "0.0.0.0", "example.com", "/var/log", '"/data') if word in text]
+    assert (config["max_payload"], config["cluster"]["pool_size"], config["server_tags"]) == (65_536, 5, ["a"])
+    assert (config["jetstream"]["max_file_store"], config["jetstream"]["sync_interval"]) == (2 << 30, "always")
+    assert config["jetstream"]["key"]
+    assert config["cluster"]["routes"] == ["nats://127.0.0.1:7", "nats://127.0.0.1:8"]
+    assert set(tuning.ignored) == {
+        *("listen", "log_file", "authorization", "leafnodes"),
+        *("jetstream.store_dir", "cluster.listen", "cluster.routes"),
+    }
+
+
+def test_corruption_finds_the_files_of_nats_server(tmp_path: Path) -> None:
+    """Each class of files selects its counterparts in nats-server's store, and only those files change."""
+    classes = {
+        f.FileClass.META: ["$SYS/_js_/_meta_/msgs/3.blk", "$SYS/_js_/_meta_/snapshots/snap.2.5"],
+        f.FileClass.STREAMS: ["$G/streams/ORDERS/msgs/1.blk", "$SYS/_js_/S-R3F-oOm4j85U/msgs/2.blk"],
+        f.FileClass.VOTES: ["$SYS/_js_/_meta_/tav.idx"],
+    }
+    names = [name for each in classes.values() for name in each] + ["$G/streams/ORDERS/meta.inf"]
+    for name in names:
+        (tmp_path / "jetstream" / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / "jetstream" / name).write_bytes(b"data")
+    store = Store(tmp_path)
+
+    assert {kind: files_of(store, kind) for kind in classes} == classes
+    flip_bits(store, Rng(1), f.FileClass.META, 1)
+    assert [name for name in names if store.read(name) != b"data"] == classes[f.FileClass.META]
+
+
+def test_sampled_leaders_do_not_prove_a_read_stale() -> None:
+    """P15 needs exact leadership times, so it is not checked in a history of real processes."""
+
+    def unchecked(*, real: bool) -> bool:
+        records = [
+            Began("", 0, ("n1",), ("c",), real=real),
+            Marked(1, Mark.LED, "n1", "$G/S-1", 1),
+            Reading(2, "c", 1, "S", "s.a"),
+            Completed(3, "c", 1, Outcome.OK),
+            Ended(4, 0, 0),
+        ]
+        return "P15" in not_checked(check_run(History(records=records)))
+
+    assert (unchecked(real=True), unchecked(real=False)) == (True, False)
+
+
+@pytest.mark.parametrize("path", sorted((ROOT / "examples" / "real_clusters").glob("*.yaml")), ids=lambda p: p.stem)
+def test_a_shipped_plan_is_played_as_written(path: Path) -> None:
+    """Each plan of a published failure is valid, and real processes can play all its steps."""
+    plan = load_plan(path)
+    check(plan)
+
+    assert plan.scenario in SCENARIOS
+    assert playable(plan, can_upgrade=False) == (plan, [])
+
+
+@pytest.mark.parametrize(
+    ("words", "said"),
+    [
+        (["leader_crash", "--start", "sh"], "must contain {config}"),
+        (["leader_crash", "--start", "sh '{config}"], "not a valid command line"),
+        (["leader_crash", "--start", "./no-such-server {config}"], "missing or not executable"),
+        (["leader_crash", "--start", "sh {config}", "--profile", "safe"], "only to simulated servers"),
+        (["leader_crash", "--start", "sh {config}", "--config", "no-such.conf"], "cannot read the configuration"),
+        (["leader_crash", "--start", "sh {config}", "--upgrade-to", "sh {config}"], "needs a plan with an `upgrade`"),
+        (["leader_crash", "--start", "sh {config}", "--keep", str(ROOT)], "is not empty"),
+        (["leader_crash", "--keep", "new"], "add --start"),
+        (["raft_group", "--start", "sh {config}"], "creates no stream"),
+        (["leaf_clusters", "--start", "sh {config}"], "only the simulator can run leaf nodes"),
+        (["leader_crash", "--start", "sh -c 'echo bad flag; exit 7' {config}"], "code 7; its log ends with: bad flag"),
+    ],
+)
+def test_bad_input_is_refused_in_one_sentence(words: list[str], said: str, capsys: pytest.CaptureFixture[str]) -> None:
+    """The command names the problem and exits with code 2."""
+    assert main(["sim", "run", *words]) == 2
+
+    (line,) = capsys.readouterr().err.splitlines()
+    assert said in line

@@ -1,0 +1,96 @@
+"""Whole runs against real refjs and nats-server processes."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import sys
+from pathlib import Path
+
+import pytest
+
+from refjs.cli.main import main
+from sim import faults as f
+from sim.checkers.verdict import Kind
+from sim.histories.history import load
+from sim.histories.records import Completed, Invoked, Mark, Marked, Observed, Placed
+from sim.plans.actions import AddStream, Publish, usual
+from sim.plans.plan import Plan
+from sim.real.runner import run_real
+from sim.scenarios.registry import SCENARIOS
+from sim.world.releases import Release
+from sim.world.setup import Setup
+
+SERVE = f"{shlex.quote(sys.executable)} -m refjs serve"
+REFJS = f"{SERVE} -c {{config}}"
+ALONE = Setup(servers=1, sync_interval="always")
+PUBLISHING = AddStream(0, replicas=1), Publish(0, "p1", 5, 10)
+
+
+@pytest.mark.long
+def test_the_command_reports_a_real_run(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """The JSON lists what was not played, and the kept history gets the same verdict from ``check``."""
+    plan = Plan(2_100, 3_500, (f.PowerFailure(2_000, 50, ("n1",)),), PUBLISHING, ALONE, "leader_crash")
+    (tmp_path / "plan.yaml").write_text(plan.dump())
+    kept = tmp_path / "kept"
+
+    code = main(["sim", "run", "--plan", str(tmp_path / "plan.yaml"), "--start", REFJS, "--keep", str(kept), "--json"])
+
+    report = json.loads(capsys.readouterr().out)
+    assert report["verdict"] != "safety"  # On a busy machine, so short a run can miss a deadline.
+    assert [each["instead"] for each in report["real"]["not_played"]] == ["a kill"]
+    assert "R3" in report["not_judged"]
+    assert {path.name for path in kept.iterdir()} == {"plan.yaml", "history.jsonl", "n1", "n1.conf", "n1.log"}
+    assert [mark.mark for mark in load(kept / "history.jsonl").of(Marked)] == [Mark.KILLED, Mark.STARTED]
+    assert main(["sim", "check", str(kept / "history.jsonl"), "--json"]) == code
+    assert json.loads(capsys.readouterr().out)["properties"] == report["properties"]
+    assert main(["sim", "replay", str(kept / "history.jsonl")]) == 2
+
+
+@pytest.mark.slow
+def test_a_server_that_forgets_its_store_is_caught(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A wrapper that deletes the store at each start causes a violation, and the run's files are kept."""
+    monkeypatch.setattr("tempfile.tempdir", str(tmp_path))
+    start = shlex.join(["sh", "-c", f'rm -rf "${{0%.conf}}"; exec {SERVE} -c "$0"', "{config}"])
+    plan = Plan(15_100, 18_000, (f.Kill(15_000, 50, "n1"),), PUBLISHING, ALONE)
+
+    real = run_real(SCENARIOS["leader_crash"], 1, plan, start=start)
+
+    assert {"P3", "M1"} <= {verdict.property_id for verdict in real.run.result.verdicts if not verdict.ok}
+    assert real.folder is not None
+    assert (real.folder / "n1.log").exists()
+
+
+@pytest.mark.slow
+def test_a_server_that_exits_is_a_violation(tmp_path: Path) -> None:
+    """A server that does not start again after an upgrade is reported with the end of its log."""
+    plan = Plan(6_000, 7_000, (f.Upgrade(3_000, 1_000, ("n1",), Release.SAFE, 100),), PUBLISHING, ALONE)
+    broken = "sh -c 'echo unknown store format; exit 1' {config}"
+
+    real = run_real(SCENARIOS["upgrade"], 1, plan, start=REFJS, upgrade_to=broken, keep=tmp_path)
+
+    findings = [each for v in real.run.result.verdicts if v.property_id == "server" for each in v.findings]
+    assert findings[0] == "n1 exited with code 1; its log ends with: unknown store format"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("server", ["refjs", pytest.param("nats-server", marks=pytest.mark.peer)])
+def test_a_partition_through_the_proxy_moves_the_leader(
+    server: str, request: pytest.FixtureRequest, tmp_path: Path
+) -> None:
+    """Another server leads while the leader is partitioned, and every replica is read at the end."""
+    start = REFJS if server == "refjs" else f"{request.getfixturevalue('nats_server_binary')} -c {{config}}"
+    plan = Plan(30_000, 60_000, (f.Partition(10_000, 20_000),), usual())
+
+    run = run_real(SCENARIOS["partition_leader"], 1, plan, start=start, keep=tmp_path).run
+
+    assert run.result.kind is Kind.OK
+    marks = list(run.history.of(Marked))
+    (cut,) = (mark for mark in marks if mark.mark is Mark.CUT)
+    leaders = [mark for mark in marks if mark.mark is Mark.LED and "ORDERS" in mark.group]
+    assert [mark.server for mark in leaders if mark.at < cut.at][-1] == cut.server
+    assert any(cut.at < mark.at < 30e9 and mark.server != cut.server for mark in leaders)
+    published = {each.operation for each in run.history.of(Invoked)}
+    stored = {each.seq for each in run.history.of(Completed) if each.operation in published and each.seq}
+    assert [{seq for seq, _ in copy.messages} for copy in run.history.of(Observed)] == [stored] * 3
+    assert [placed.servers for placed in run.history.of(Placed)] == [("n1", "n2", "n3")]

@@ -1,0 +1,128 @@
+"""The route proxy, the real-time scheduler and the supervisor, with loopback sockets and trivial processes."""
+
+from __future__ import annotations
+
+import os
+import signal
+import socket
+import subprocess
+import sys
+import time
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+
+from refjs.testing.route_proxy import Deliver, RouteRelay
+from refjs.testing.sockets import LOOPBACK, Connection, Poller
+from refjs.types.units import MILLISECOND
+from sim.clients.real_time import Live
+from sim.real.processes import RealHost, Supervisor
+from sim.world.world import World
+
+
+def eventually(holds: Callable[[], object], step: Callable[[float], None] = time.sleep) -> None:
+    """Wait until a condition holds."""
+    deadline = time.monotonic() + 120
+    while not holds():
+        assert time.monotonic() < deadline
+        step(0.005)
+
+
+def is_running(pid: int) -> bool:
+    """Return whether a process exists and is not a zombie."""
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
+    except OSError:
+        return False
+
+
+def test_a_route_passes_through_the_link_between_its_two_servers() -> None:
+    """The proxy finds the dialer's name even in a split handshake, and holds data and the close until delivery."""
+    held: dict[tuple[str, str], list[Deliver]] = {}
+    at_server: list[bytes] = []
+    with closing(Poller()) as poller:
+        relay = RouteRelay(poller, lambda *ends: lambda deliver, _size: held.setdefault(ends, []).append(deliver))
+        port = poller.listen(lambda accepted: Connection(poller, accepted, at_server.append).send(b""))
+        relay.add("n1", port)
+        relay.add("n2", port)
+        dialer = Connection(poller, (LOOPBACK, relay.ports["n1"]), lambda _data: None)
+        dialer.send(b'INFO {"server_')
+        eventually(lambda: at_server, poller.poll)
+        dialer.send(b'name":"n2"}')
+        dialer.close()
+        eventually(lambda: len(held.get(("n2", "n1"), ())) == 2, poller.poll)
+        assert at_server == [b'INFO {"server_']
+
+        for deliver in held["n2", "n1"]:
+            deliver()
+        eventually(lambda: at_server[-1] == b"", poller.poll)
+
+    assert b"".join(at_server) == b'INFO {"server_name":"n2"}'
+
+
+def test_a_connection_sends_all_its_data_before_it_closes() -> None:
+    """Data that exceeds the socket's buffer is not lost if the connection is closed at once."""
+    received: list[bytes] = []
+    with closing(Poller()) as poller:
+        port = poller.listen(lambda accepted: Connection(poller, accepted, received.append).send(b""))
+        sender = Connection(poller, (LOOPBACK, port), lambda _data: None)
+        sender.send(bytes(8_000_000))
+        sender.close()
+        eventually(lambda: received[-1:] == [b""], poller.poll)
+
+    assert sum(map(len, received)) == 8_000_000
+
+
+def test_a_response_is_not_recorded_before_it_arrived() -> None:
+    """An action that a socket triggers gets the real time, even if the event queue is behind."""
+    live, times = Live(World(0)), list[int]()
+    with closing(live.poller):
+        time.sleep(0.02)
+        live.soon(lambda: times.append(live.now))
+        live.run_until(10**12, unless=lambda: bool(times))
+
+    assert times[0] >= 20 * MILLISECOND
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc, and only Linux reserves ports")
+class TestProcesses:
+    """No process outlives its supervisor."""
+
+    def test_a_paused_child_of_a_wrapper_script_is_killed(self, tmp_path: Path) -> None:
+        """Closing the supervisor kills whole process groups."""
+        with closing(Supervisor()) as supervisor:
+            host = RealHost(supervisor, "n1", tmp_path, ["sh", "-c", "sleep 300 & echo $!; wait"], str)
+            host.start()
+            eventually(lambda: host.log.read_text().endswith("\n"))
+            host.pause()
+            assert is_running(int(host.log.read_text()))
+
+        eventually(lambda: not is_running(int(host.log.read_text())))
+
+    def test_the_port_of_a_stopped_server_stays_reserved(self) -> None:
+        """A server can listen on its port, and an unrelated socket cannot take the port."""
+        with closing(Supervisor()) as supervisor:
+            port = supervisor.reserve().client
+            socket.create_server((LOOPBACK, port)).close()
+            with socket.socket() as other, pytest.raises(OSError, match="in use"):
+                other.bind((LOOPBACK, port))
+
+    @pytest.mark.long
+    @pytest.mark.parametrize(("number", "code"), [(signal.SIGINT, 130), (signal.SIGTERM, 130), (signal.SIGKILL, -9)])
+    def test_no_server_outlives_the_command(self, number: signal.Signals, code: int, tmp_path: Path) -> None:
+        """The servers end after the command is interrupted or killed."""
+        start = "sh -c 'echo $$ > $0.pid; exec sleep 300' {config}"
+        program = "import signal, sys; from refjs.cli.main import main; "
+        program += "signal.signal(signal.SIGINT, signal.default_int_handler); sys.exit(main(sys.argv[1:]))"
+        words = ["sim", "run", "leader_crash", "--start", start, "--keep", str(tmp_path)]
+        with subprocess.Popen([sys.executable, "-c", program, *words], stderr=subprocess.PIPE) as command:
+            try:
+                eventually(lambda: sum(path.stat().st_size > 0 for path in tmp_path.glob("*.pid")) == 3)
+            finally:
+                os.kill(command.pid, number)
+            assert b"Traceback" not in command.communicate()[1]
+
+        assert command.returncode == code
+        eventually(lambda: not any(is_running(int(path.read_text())) for path in tmp_path.glob("*.pid")))
