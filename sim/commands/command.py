@@ -67,6 +67,7 @@ def add_parser(subparsers: SubParsers) -> None:
     _real(one)
     one.set_defaults(sim_run=_later("run_command", "run_one"))
     _add_application(commands)
+    _add_whatif(commands)
     _add_plan_commands(commands)
     again = _command(commands, "check", "check a saved history", "check run.jsonl --json", "judge")
     again.add_argument("history_file", type=Path, metavar="FILE", help="a history, as JSON lines")
@@ -113,6 +114,27 @@ def _add_application(commands: SubParsers) -> None:
     app.add_argument("--json", action="store_true", help="print the result as one JSON object")
     app.add_argument("-v", "--verbose", action="store_true", help="print every event of the failing run")
     app.set_defaults(sim_run=_later("app_command", "run_app"))
+
+
+def _add_whatif(commands: SubParsers) -> None:
+    does = "predict the losses, stalls and duplicates that failures cause with your configuration"
+    ask = _command(commands, "whatif", does, "whatif nats.conf stream.json consumer.json")
+    files = "nats.conf files, and the output of `nats stream info --json` and `nats consumer info --json`"
+    ask.add_argument("files", nargs="*", type=Path, metavar="FILE", help=files)
+    which = "simulate only this failure, such as kill or power_all; can be repeated"
+    ask.add_argument("--failure", action="append", metavar="NAME", help=which)
+    ask.add_argument("--seeds", type=_up_to(1_000), default=10, metavar="N", help="runs per figure (default: 10)")
+    ask.add_argument("--servers", type=_up_to(9), metavar="N", help="cluster size (default: inferred from the files)")
+    ask.add_argument("--rate", type=_up_to(100), metavar="N", help="messages per second (default: 3; at most 100)")
+    ask.add_argument("--work-ms", type=_up_to(60_000), metavar="MS", help="time to process a message (default: 200)")
+    ask.add_argument("--batch", type=_up_to(1_000), metavar="N", help="messages per pull request (default: 10)")
+    ask.add_argument("--down", type=_up_to(600), metavar="SECONDS", help="length of an outage (default: 20)")
+    release = "the nats-server release to model (default: nats-2.15)"
+    ask.add_argument("--profile", type=_release, metavar="RELEASE", help=release)
+    ask.add_argument("--plans", type=Path, metavar="FOLDER", help="save the plan of each failure's worst run")
+    ask.add_argument("--jobs", type=_up_to(JOBS_MAX), metavar="N", help=_JOBS)
+    ask.add_argument("--json", action="store_true", help="print the report as one JSON object")
+    ask.set_defaults(sim_run=_later("whatif_command", "run_whatif"))
 
 
 def _add_plan_commands(commands: SubParsers) -> None:

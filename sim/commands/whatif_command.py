@@ -1,0 +1,80 @@
+"""``refjs sim whatif``: predict what each kind of failure would do to the user's own configuration."""
+
+from __future__ import annotations
+
+import re
+from argparse import Namespace
+from contextlib import nullcontext
+from pathlib import Path
+
+import msgspec
+
+from refjs.terminal import Progress, make_console
+from sim.campaigns.pool import Pool, termination_interrupts
+from sim.checkers.verdict import Exit
+from sim.plans.plan import Plan
+from sim.whatif.failures import FAILURES, Failure
+from sim.whatif.inputs import read_files
+from sim.whatif.report import COMPARED_RELEASE, Report, Study
+from sim.whatif.settings import BadSettingsError, Load
+from sim.whatif.text import about_the_model, print_introduction, print_report
+from sim.whatif.trials import Trial
+from sim.world.releases import Release
+
+
+def run_whatif(args: Namespace) -> int:
+    """Simulate the failures for every stream in the files, and print the reports. A predicted loss is no error."""
+    release: Release = args.profile or COMPARED_RELEASE
+    if release is Release.SAFE:
+        raise BadSettingsError("--profile selects the nats-server release; the rules of refjs are always simulated too")
+    failures = _failures(args.failure)
+    given = {
+        "rate": args.rate,
+        "work_ms": args.work_ms,
+        "batch": args.batch,
+        "down_ms": args.down and 1_000 * args.down,
+    }
+    load = Load(**{name: value for name, value in given.items() if value})
+    streams = read_files(args.files, args.servers)
+    if args.plans:
+        args.plans.mkdir(parents=True, exist_ok=True)
+    reports: list[Report] = []
+    with (
+        termination_interrupts(),
+        nullcontext() if args.jobs == 1 else Pool[Trial](args.jobs) as pool,
+        Progress("simulating failures", unit="runs") as progress,
+    ):
+        stages: list[int] = []
+
+        def planned(runs: int) -> None:
+            stages.append(runs)
+            progress.update(total=sum(stages))
+
+        study = Study(failures, load, release, range(args.seeds), pool, planned, progress.advance)
+        for settings, notes in streams:
+            report, plans = study.answer(settings, notes)
+            reports.append(report)
+            if args.plans:
+                _save(args.plans, settings.stream, plans)
+    if args.json:
+        about = {"model": about_the_model(release), "profile": release, "seeds": args.seeds, "load": load}
+        print(msgspec.json.encode(about | {"streams": reports}).decode())
+        return Exit.OK
+    console = make_console()
+    print_introduction(console, release, load, args.seeds)
+    for report in reports:
+        print_report(console, report)
+    return Exit.OK
+
+
+def _failures(names: list[str] | None) -> list[Failure]:
+    for name in names or ():
+        if name not in FAILURES:
+            raise BadSettingsError(f"there is no failure {name!r}; choose from {', '.join(FAILURES)}")
+    return [failure for name, failure in FAILURES.items() if not names or name in names]
+
+
+def _save(folder: Path, stream: str, plans: dict[str, Plan]) -> None:
+    prefix = re.sub(r"[^\w-]", "_", stream)[:100]
+    for failure, plan in plans.items():
+        (folder / f"{prefix}-{failure}.yaml").write_text(plan.dump(), encoding="utf-8")

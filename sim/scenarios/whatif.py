@@ -1,0 +1,28 @@
+"""The scenario that runs the plans of ``refjs sim whatif``."""
+
+from __future__ import annotations
+
+from sim.cluster.jetstream_cluster import JetStreamCluster
+from sim.cluster.standalone_server import StandaloneServer
+from sim.histories.history import History
+from sim.plans.actions import Action
+from sim.plans.plan import Plan
+from sim.scenarios.scenario import Cluster, Scenario
+from sim.world.network import Network
+from sim.world.releases import Release
+from sim.world.setup import Setup
+from sim.world.world import World
+
+
+def whatif() -> Scenario:
+    """Return the scenario, which checks only for lost messages. Its plans come from ``sim.whatif.failures``."""
+    question = "One failure strikes a given configuration. Is an acknowledged message lost?"
+    return Scenario("whatif", question, _deploy, lambda _rng, _servers: Plan(1_000, 30_000), properties=("P3",))
+
+
+def _deploy(world: World, network: Network, history: History, setup: Setup, actions: tuple[Action, ...]) -> Cluster:
+    if setup.servers == 1:
+        return StandaloneServer(world, network, history, setup, actions)
+    cluster = JetStreamCluster(world, network, history, setup, actions)
+    cluster.volatile_memory = setup.profile not in (None, Release.SAFE)
+    return cluster

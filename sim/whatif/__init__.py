@@ -1,0 +1,7 @@
+"""Predicts what failures would do to a user's own configuration (``refjs sim whatif``, docs/what-if.md).
+
+- ``inputs`` turns files into ``settings``, using the readers ``nats_conf`` and ``info_json``.
+- ``failures`` builds a plan for each kind of failure, and ``impact`` measures the plan's history.
+- ``trials`` runs many seeds, and ``remedies`` chooses the changed settings that are simulated next.
+- ``report`` collects the answers, and ``text`` prints them.
+"""

@@ -1,0 +1,236 @@
+"""The failures that ``refjs sim whatif`` asks about, and the plan that simulates each of them."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import Final, final
+
+from refjs.types.rng import Rng
+from refjs.types.units import MILLISECOND
+from sim.faults import Fault, Kill, LameDuck, LostDisk, Partition, Pause, PowerFailure
+from sim.plans.actions import Action, AddConsumer, AddStream, Crash, Publish, Work
+from sim.plans.plan import Plan
+from sim.whatif.settings import Consumer, Load, Settings
+from sim.world.releases import Release
+from sim.world.setup import Setup
+
+OLD_MESSAGE: Final = "old"
+"""The client that publishes one message long before the failure. That message stands for the stream's older content."""
+START_MS: Final = 20_000
+"""The time by which the cluster has normally elected its leaders and created the stream."""
+_PUBLISHERS: Final = 3
+_WORKERS_MAX: Final = 20
+_BUSY_MS: Final = 800
+"""The milliseconds per second that a worker may be busy before another worker is added."""
+_BEFORE_MS: Final = 3_000
+_AFTER_MS: Final = 3_000
+"""How long the publishers continue after the failure has ended, in addition to the time for which they stalled."""
+_ELECTION_MS: Final = 10_000
+_RECOVERY_MS: Final = 25_000
+_LAG_MS: Final = 20_000
+_REBOOT_MS: Final = 2_000
+_GRACE_MS: Final = 2_000
+_RESTART_MS: Final = 5_000
+_ROLLING_MS: Final = 9_000
+_FOREVER_MS: Final = 24 * 3_600_000
+_NO_COMPACTION: Final = 1_000_000
+"""A log size that no run reaches. refjs fsyncs when it compacts a log, which would hide the lazy fsync."""
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class Failure:
+    """One kind of failure. ``faults`` takes the start time, the length of an outage and the servers' names."""
+
+    name: str
+    description: str
+    faults: Callable[[int, int, tuple[str, ...]], tuple[Fault, ...]]
+    stall_rule: str
+    """The rule that explains a stall if the stream has ``replicas_needed`` replicas."""
+    replicas_needed: int = 3
+    """The number of replicas that keeps the stream available, or 0 if no number does."""
+    replicas_min: int = 1
+    servers_min: int = 1
+    cuts_power: bool = False
+    is_compared: bool = False
+    """Whether docs/what-if.md compares this failure with runs of a real nats-server."""
+
+    def applies_to(self, settings: Settings) -> bool:
+        """Return whether the failure can happen to a stream with these settings."""
+        return settings.num_replicas >= self.replicas_min and settings.servers >= self.servers_min
+
+
+def _rolling_restart(at: int, _down: int, servers: tuple[str, ...]) -> tuple[Fault, ...]:
+    return tuple(LameDuck(at + n * _ROLLING_MS, _RESTART_MS, name, _GRACE_MS) for n, name in enumerate(servers))
+
+
+_ELECTION: Final = "No setting shortens an election, which starts after 4 to 9 s without a heartbeat."
+_OUTAGE: Final = "No setting helps while all servers are down. An election follows the outage."
+_HANDOVER: Final = "A server in lame duck mode transfers its leadership, so clients only have to reconnect and retry."
+FAILURES: Final = {
+    failure.name: failure
+    for failure in (
+        Failure(
+            "kill", "the leader's process is killed", lambda at, down, _: (Kill(at, down),), _ELECTION, is_compared=True
+        ),
+        Failure(
+            "machine_loss",
+            "the leader's machine vanishes for good, without a TCP reset",
+            lambda at, _down, _: (LostDisk(at, _FOREVER_MS),),
+            _ELECTION,
+        ),
+        Failure(
+            "pause",
+            "the leader's process is paused",
+            lambda at, down, _: (Pause(at, down),),
+            _ELECTION,
+            is_compared=True,
+        ),
+        Failure(
+            "partition",
+            "the leader is cut off from the other servers",
+            lambda at, down, _: (Partition(at, down),),
+            _ELECTION,
+            servers_min=2,
+            is_compared=True,
+        ),
+        Failure(
+            "two_servers",
+            "the leader is killed, and so is its successor 10 s later",
+            lambda at, down, _: (Kill(at, _ELECTION_MS + down), Kill(at + _ELECTION_MS, down)),
+            _ELECTION,
+            replicas_needed=5,
+            replicas_min=3,
+            is_compared=True,
+        ),
+        Failure(
+            "kill_all",
+            "all processes are killed at once",
+            lambda at, down, servers: tuple(Kill(at, down, name) for name in servers),
+            _OUTAGE,
+            replicas_needed=0,
+            servers_min=2,
+            is_compared=True,
+        ),
+        Failure(
+            "power_one",
+            "the leader loses power",
+            lambda at, down, _: (PowerFailure(at, down),),
+            _ELECTION,
+            cuts_power=True,
+        ),
+        Failure(
+            "power_lagging",
+            "the leader loses power for 2 s, just as a replica returns from 20 s of downtime",
+            lambda at, _down, _: (Kill(at, _LAG_MS), PowerFailure(at + _LAG_MS - 1, _REBOOT_MS)),
+            _ELECTION,
+            replicas_min=3,
+            cuts_power=True,
+        ),
+        Failure(
+            "power_all",
+            "all servers lose power at once",
+            lambda at, down, servers: (PowerFailure(at, down, servers),),
+            _OUTAGE,
+            replicas_needed=0,
+            servers_min=2,
+            cuts_power=True,
+        ),
+        Failure(
+            "lost_disk",
+            "the leader fails and returns with an empty disk",
+            lambda at, down, _: (LostDisk(at, down),),
+            _ELECTION,
+            is_compared=True,
+        ),
+        Failure(
+            "rolling_restart",
+            "the servers restart one by one through lame duck mode, each down for 3 s",
+            _rolling_restart,
+            _HANDOVER,
+            is_compared=True,
+        ),
+        Failure(
+            "worker_crash",
+            "a consumer's worker crashes and restarts",
+            lambda _at, _down, _: (),
+            "Publishers do not wait for consumers.",
+            replicas_needed=0,
+            is_compared=True,
+        ),
+    )
+}
+"""All failures by name, in the order of the report."""
+
+
+def plan_of_failure(
+    failure: Failure, settings: Settings, load: Load, release: Release, seed: int, *, start_ms: int = START_MS
+) -> Plan:
+    """Return the plan in which ``failure`` strikes once, no earlier than ``start_ms``."""
+    rng = Rng(seed)
+    interval = f"{settings.sync_interval // MILLISECOND}ms" if settings.sync_interval else "always"
+    is_refjs_cluster = release is Release.SAFE and settings.servers > 1
+    setup = Setup(
+        settings.servers,
+        routes_end=is_refjs_cluster,
+        profile=release,
+        snapshot_entries=0 if release is Release.SAFE or settings.servers == 1 else _NO_COMPACTION,
+        sync_interval="" if is_refjs_cluster else interval,
+    )
+    at = start_ms + rng.below(1_000)
+    begin = at - _BEFORE_MS
+    if failure.cuts_power and settings.sync_interval and not is_refjs_cluster:
+        synced, at = _between_fsyncs(settings.sync_interval // MILLISECOND, start_ms, seed)
+        hits_every_copy = settings.num_replicas == 1 or not failure.replicas_needed
+        begin = (synced if hits_every_copy else at) - _BEFORE_MS
+    faults = failure.faults(at, load.down_ms, setup.server_names)
+    ends = [fault.at_ms + fault.lasting_ms for fault in faults if fault.lasting_ms < _FOREVER_MS]
+    over = max(ends, default=at + (_ELECTION_MS if faults else _RESTART_MS))
+    clients = _clients(settings, load, rng, begin, over + _AFTER_MS)
+    if not faults:
+        clients += tuple(Crash(at, f"c{n}-1", _RESTART_MS) for n in range(1, len(settings.consumers) + 1))
+    waits = (each.ack_wait // MILLISECOND for each in settings.consumers if each.ack_policy != "none")
+    end = over + max(_RECOVERY_MS, _ELECTION_MS + max(waits, default=0) + _AFTER_MS)
+    return Plan(over + 1 if len(ends) == len(faults) else end - 1, end, faults, clients, setup, "whatif", seed)
+
+
+def _between_fsyncs(interval_ms: int, start_ms: int, seed: int) -> tuple[int, int]:
+    """Return the time of a periodic fsync and a time before the next one.
+
+    Successive seeds divide the interval evenly, starting with its end, so that even one seed finds the largest loss.
+    """
+    synced = -(-start_ms // interval_ms) * interval_ms
+    early = int(f"{seed % 256:08b}"[::-1], 2)
+    return synced, synced + (interval_ms - 1) * (256 - early) // 256
+
+
+def _clients(settings: Settings, load: Load, rng: Rng, begin_ms: int, end_ms: int) -> tuple[Action, ...]:
+    """Return the actions that create the stream and its consumers, and that use them between the two times."""
+    config = {"storage": settings.storage, "duplicate_window": settings.duplicate_window}
+    every_ms = 1_000 * _PUBLISHERS // load.rate
+    count = (end_ms - begin_ms) // every_ms
+    actions: list[Action] = [AddStream(0, replicas=settings.num_replicas, config=config)]
+    # A client's first server depends on the order in which the clients start.
+    starts = [begin_ms + number * every_ms // _PUBLISHERS for number in range(_PUBLISHERS)]
+    actions += [Publish(start, f"p{number}", count, every_ms) for number, start in enumerate(starts, 1)]
+    actions.append(Publish(0, OLD_MESSAGE, 1))
+    workers = min(_WORKERS_MAX, load.rate * load.work_ms // _BUSY_MS + 1)
+    for number, consumer in enumerate(settings.consumers, 1):
+        name = f"c{number}"
+        actions.append(AddConsumer(0, consumer=name, config=consumer_config(consumer, number)))
+        start = begin_ms + rng.below(_PUBLISHERS) * every_ms // _PUBLISHERS - 1
+        actions += [Work(start, f"{name}-{n + 1}", load.batch, load.work_ms, consumer=name) for n in range(workers)]
+    return tuple(actions)
+
+
+def consumer_config(consumer: Consumer, number: int) -> dict[str, object]:
+    """Return the API configuration of the simulated consumer with the given number."""
+    config: dict[str, object] = {"ack_policy": consumer.ack_policy}
+    if consumer.ack_policy != "none":
+        config |= {"ack_wait": consumer.ack_wait, "max_ack_pending": consumer.max_ack_pending}
+        config |= {"max_deliver": consumer.max_deliver}
+        config |= {"backoff": list(consumer.backoff)} if consumer.backoff else {}
+    if consumer.is_push:
+        config |= {"deliver_subject": f"deliver.{number}", "deliver_group": "workers"}
+    return config

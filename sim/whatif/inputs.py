@@ -1,0 +1,164 @@
+"""Combines the user's files into the settings of each stream, and records what was read, assumed and ignored."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+from pathlib import Path
+from typing import Final
+
+from msgspec.structs import replace
+
+from refjs.types.saved_text import as_utf8
+from refjs.types.units import MILLISECOND, MINUTE, Nanos
+from sim.whatif.failures import consumer_config
+from sim.whatif.info_json import ConsumerFile, StreamFile, read_info
+from sim.whatif.nats_conf import ServerFile, read_server_file
+from sim.whatif.settings import (
+    CONSUMERS_MAX,
+    SERVERS_MAX,
+    SYNC_INTERVAL,
+    BadSettingsError,
+    Consumer,
+    Provenance,
+    Settings,
+    Used,
+    duration_text,
+    interval_text,
+)
+from sim.wording import counted
+from sim.workbench import RefusedError, Workbench
+
+FILE_BYTES_MAX: Final = 16 << 20
+WAIT_MAX: Final[Nanos] = 10 * MINUTE
+"""The longest ``sync_interval`` and ``ack_wait`` that are simulated, because a run must last as long as they do."""
+_SYNC_MIN: Final[Nanos] = 10 * MILLISECOND
+_ACK_WAIT_MIN: Final[Nanos] = 10 * MILLISECOND
+_DEFAULT: Final = "default"
+_USUAL_SIZE: Final = 3
+
+
+def read_files(paths: Iterable[Path], servers: int | None = None) -> list[tuple[Settings, Provenance]]:
+    """Return the settings of each stream in the files, or of a default stream if the files describe none.
+
+    ``servers`` overrides the cluster size that the files suggest. Raises ``BadSettingsError`` for unusable input.
+    """
+    files = [_read(path) for path in dict.fromkeys(paths)]
+    configs = [file for file in files if isinstance(file, ServerFile)]
+    streams = [file for file in files if isinstance(file, StreamFile)]
+    consumers = [file for file in files if isinstance(file, ConsumerFile)]
+    for file in consumers:
+        if all(stream.settings.stream != file.stream for stream in streams):
+            raise BadSettingsError(
+                f"{file.path} describes a consumer of {file.stream}; also pass the output of `nats stream info --json` "
+                "for that stream"
+            )
+    if not streams:
+        return [_combine(configs, None, [], servers)]
+    return [
+        _combine(configs, stream, [file for file in consumers if file.stream == stream.settings.stream], servers)
+        for stream in streams
+    ]
+
+
+def _read(path: Path) -> ServerFile | StreamFile | ConsumerFile:
+    try:
+        with path.open("rb") as file:
+            data = file.read(FILE_BYTES_MAX + 1)
+    except OSError as error:
+        raise BadSettingsError(f"cannot read {path}: {error.strerror}") from None
+    if len(data) > FILE_BYTES_MAX:
+        raise BadSettingsError(
+            f"{path} is larger than {FILE_BYTES_MAX >> 20} MiB, which is too large for a configuration"
+        )
+    text = as_utf8(data).decode(errors="replace")
+    return read_info(text, str(path)) or read_server_file(text, str(path))
+
+
+def _combine(
+    configs: list[ServerFile], stream: StreamFile | None, consumers: list[ConsumerFile], servers: int | None
+) -> tuple[Settings, Provenance]:
+    notes = Provenance()
+    size, why = (servers, "--servers") if servers else _cluster_size(configs, stream)
+    settings = stream.settings if stream else Settings(num_replicas=min(_USUAL_SIZE, size))
+    if size < settings.num_replicas:
+        raise BadSettingsError(f"{settings.stream} has {settings.num_replicas} replicas, so --servers is too small")
+    if size > SERVERS_MAX:
+        notes.warnings.append(f"Only {SERVERS_MAX} of the {size} servers are simulated.")
+    size = min(size, SERVERS_MAX)
+    notes.used.append(Used("servers", str(size), why))
+    settings = replace(settings, servers=size, sync_interval=_sync_interval(configs, notes))
+    origin = stream.path if stream else "assumed, because no stream info was given"
+    window = duration_text(settings.duplicate_window)
+    values = {"num_replicas": settings.num_replicas, "storage": settings.storage, "duplicate_window": window}
+    notes.used += [Used(name, str(value), origin) for name, value in values.items()]
+    notes.warnings += stream.warnings if stream else ()
+    files = (*configs, *([stream] if stream else []), *consumers)
+    notes.ignored = {file.path: list(file.ignored) for file in files if file.ignored}
+    if len(consumers) > CONSUMERS_MAX:
+        raise BadSettingsError(f"pass at most {CONSUMERS_MAX} consumers of {settings.stream}, not {len(consumers)}")
+    if not consumers:
+        notes.used += _consumer_settings(Consumer(), "assumed, because no consumer info was given")
+        return settings, notes
+    return replace(settings, consumers=tuple(_consumer(file, settings, notes) for file in consumers)), notes
+
+
+def _cluster_size(configs: list[ServerFile], stream: StreamFile | None) -> tuple[int, str]:
+    """Return the number of servers that the files suggest, and the evidence for that number."""
+    sizes = [(1, "no file mentions a cluster")] if configs or stream else [(_USUAL_SIZE, "assumed")]
+    for config in configs:
+        if config.routes is not None:
+            # A list of routes may omit the server itself, or name only a seed. Clusters usually have an odd size.
+            size = max(_USUAL_SIZE, config.routes | 1)
+            sizes.append((size, f"inferred from {counted(config.routes, 'route')} in {config.path}"))
+    clustered = sum(config.routes is not None for config in configs)
+    if clustered > 1 and all((config.routes or 0) <= clustered for config in configs):
+        sizes = [(clustered, "the number of configuration files")]
+    if stream is not None and stream.is_clustered:
+        least = stream.settings.num_replicas if clustered else max(_USUAL_SIZE, stream.settings.num_replicas)
+        sizes.append((least, f"inferred from {stream.path}"))
+    return max(sizes, key=lambda size: size[0])
+
+
+def _sync_interval(configs: list[ServerFile], notes: Provenance) -> Nanos:
+    """Return the longest ``sync_interval`` of any server."""
+    found = [
+        (SYNC_INTERVAL, _DEFAULT) if each.sync_interval is None else (each.sync_interval, each.path) for each in configs
+    ]
+    interval, origin = max(found, default=(SYNC_INTERVAL, _DEFAULT))
+    if len({value for value, _ in found}) > 1:
+        notes.warnings.append("The servers differ in `sync_interval`. All of them are simulated with the longest one.")
+    notes.used.append(Used("sync_interval", interval_text(interval), origin))
+    simulated = interval and min(max(interval // MILLISECOND * MILLISECOND, _SYNC_MIN), WAIT_MAX)
+    if simulated != interval:
+        notes.warnings.append(f"`sync_interval` is simulated as {duration_text(simulated)}. A loss grows with it.")
+    return simulated
+
+
+def _consumer(file: ConsumerFile, settings: Settings, notes: Provenance) -> Consumer:
+    consumer = file.consumer
+    bench = Workbench()
+    bench.stream("S", "s")
+    try:
+        bench.consumer("S", "C", **consumer_config(consumer, 0))
+    except RefusedError as error:
+        raise BadSettingsError(f"a server would reject the consumer in {file.path}: {error}") from None
+    notes.used += _consumer_settings(consumer, file.path)
+    if file.in_memory or 0 < file.replicas < settings.num_replicas:
+        notes.warnings.append(
+            f"The consumer {consumer.name} has fewer replicas than its stream or is stored in memory, which is not "
+            "modelled. On nats-server, a failure of its server can stop it or reset its position."
+        )
+    ack_wait, *backoff = (min(max(wait, _ACK_WAIT_MIN), WAIT_MAX) for wait in (consumer.ack_wait, *consumer.backoff))
+    if ack_wait != consumer.ack_wait:
+        notes.warnings.append(f"`ack_wait` of {consumer.name} is simulated as {duration_text(ack_wait)}.")
+    return replace(consumer, ack_wait=backoff[0] if backoff else ack_wait, backoff=tuple(backoff))
+
+
+def _consumer_settings(consumer: Consumer, origin: str) -> list[Used]:
+    values: dict[str, object] = {"mode": "push" if consumer.is_push else "pull", "ack_policy": consumer.ack_policy}
+    if consumer.ack_policy != "none":
+        values |= {"ack_wait": duration_text(consumer.ack_wait), "max_ack_pending": consumer.max_ack_pending}
+        values |= {"max_deliver": consumer.max_deliver}
+    if consumer.backoff:
+        values["backoff"] = " ".join(map(duration_text, consumer.backoff))
+    return [Used(f"{consumer.name}.{name}", str(value), origin) for name, value in values.items()]

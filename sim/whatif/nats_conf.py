@@ -1,0 +1,134 @@
+"""Reads the few server settings that affect a failure from a ``nats.conf`` file, and reveals no other value.
+
+The file is only parsed, not validated, so it may refer to certificates and environment variables that exist only on
+the server's machine.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Final, final
+
+from refjs.server.conf.parser import parse_text
+from refjs.server.conf.values import ConfigError, Content, Value
+from refjs.types.time_text import parse_duration
+from refjs.types.units import SECOND, Nanos
+from sim.whatif.settings import BadSettingsError
+
+_UNSET: Final = "<unset variable>"
+_SYNC: Final = ("sync_interval", "sync")
+_TYPICAL: Final = frozenset({"jetstream", "cluster", "listen", "port", "server_name", "accounts", "authorization"})
+_SETTING: Final = re.compile("[a-z_]{2,32}")
+_INCLUDE: Final = re.compile("(?:error parsing include file '([^']*)', )*")
+_HARMLESS: Final = re.compile(r"(?:open|read) [^\n]*|[^\n']* includes itself|includes are nested .*")
+"""The parser's errors that contain nothing but file names."""
+_LINE: Final = re.compile(r"Parse error on line (\d+)|variable reference for '.*' on line (\d+)|.*:(\d+):\d+\)$")
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class ServerFile:
+    """The relevant content of one server's configuration."""
+
+    path: str
+    sync_interval: Nanos | None
+    """The value is 0 for ``always``, and None if the file does not set it."""
+    routes: int | None
+    """The number of distinct routes, or None if the file has no ``cluster`` block."""
+    ignored: tuple[str, ...]
+
+
+@final
+class _Environment(Mapping[str, str]):
+    """The process's environment, with a placeholder for every variable that is not set."""
+
+    def __getitem__(self, name: str) -> str:
+        return os.environ.get(name) or f'"{_UNSET}"'
+
+    def __iter__(self) -> Iterator[str]:
+        return iter(os.environ)
+
+    def __len__(self) -> int:
+        return len(os.environ)
+
+
+def parse_config(text: str, path: str) -> dict[str, Value]:
+    """Parse a configuration, or raise ``BadSettingsError`` with a message that quotes none of its values."""
+    try:
+        return parse_text(text, path, _Environment())
+    except ConfigError as error:
+        raise BadSettingsError(_without_values(str(error), path)) from None
+
+
+def _without_values(error: str, path: str) -> str:
+    """Reduce a parser error to its file and line, because the rest of the error may quote a password."""
+    includes = _INCLUDE.match(error)
+    assert includes is not None, "the pattern matches the empty string"
+    rest = error[includes.end() :].partition("\n")[0]
+    if _HARMLESS.fullmatch(rest):
+        return f"{path} has an include that cannot be read: {rest}"
+    where = f"{includes[1]}, which {path} includes," if includes[1] else path
+    line = _LINE.match(rest)
+    at = f" on line {line[line.lastindex or 0]}" if line else ""
+    return f"{where} has a syntax error{at}; `nats-server -t -c FILE` shows the details, which may include secrets"
+
+
+def read_server_file(text: str, path: str) -> ServerFile:
+    """Return the relevant settings of a configuration, or raise ``BadSettingsError``."""
+    top = _fields(parse_config(text, path))
+    if not top.keys() & _TYPICAL:
+        raise BadSettingsError(
+            f"{path} is neither a server configuration nor the output of `nats stream info --json` "
+            "or `nats consumer info --json`"
+        )
+    switch = top["jetstream"].content if "jetstream" in top else True
+    jetstream = _fields(switch)
+    if "enabled" in jetstream:
+        switch = jetstream["enabled"].content
+    if switch is False or (isinstance(switch, str) and switch.lower().startswith("disable")):
+        raise BadSettingsError(f"{path} disables JetStream; pass only the files of servers that run JetStream")
+    cluster = _fields(top["cluster"].content) if "cluster" in top else None
+    ignored = [
+        *_names("", top, "jetstream", "cluster"),
+        *_names("jetstream.", jetstream, "enabled", *_SYNC),
+        *_names("cluster.", cluster or {}, "routes"),
+    ]
+    return ServerFile(path, _sync_interval(jetstream, path), _routes(cluster), tuple(ignored))
+
+
+def _fields(content: Content) -> dict[str, Value]:
+    return {key.lower(): value for key, value in content.items()} if isinstance(content, dict) else {}
+
+
+def _names(prefix: str, fields: dict[str, Value], *used: str) -> Iterator[str]:
+    """Yield the names of the other settings. A key of any other form may be a stray part of a secret."""
+    others = (key for key, value in fields.items() if key not in used and not value.used)
+    return (f"{prefix}{key}" for key in others if _SETTING.fullmatch(key))
+
+
+def _sync_interval(jetstream: dict[str, Value], path: str) -> Nanos | None:
+    found = [value for key, value in jetstream.items() if key in _SYNC]
+    if not found:
+        return None
+    content = found[-1].content
+    if content == _UNSET:
+        raise BadSettingsError(f"`sync_interval` in {path} refers to an environment variable that is not set")
+    if isinstance(content, str) and content.lower() == "always":
+        return 0
+    interval = parse_duration(content) if isinstance(content, str) else None
+    if isinstance(content, int) and not isinstance(content, bool):
+        interval = content * SECOND  # as in nats-server (CFG-GRM-007)
+    if interval is None or interval < 0:
+        raise BadSettingsError(f'`sync_interval` in {path} must be "always" or a duration in quotes, such as "2m"')
+    return interval or None  # nats-server uses its default for 0
+
+
+def _routes(cluster: dict[str, Value] | None) -> int | None:
+    if cluster is None:
+        return None
+    routes = cluster["routes"].content if "routes" in cluster else None
+    urls = [str(route.content) for route in routes] if isinstance(routes, list) else []
+    return len({url.rpartition("@")[2].rpartition("//")[2] for url in urls if url != _UNSET}) + urls.count(_UNSET)

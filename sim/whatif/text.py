@@ -1,0 +1,142 @@
+"""Prints a what-if report for people."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from textwrap import wrap
+from typing import Final
+
+from rich.console import Console
+from rich.table import Table
+from rich.text import Text
+
+from refjs.terminal import printable
+from sim.whatif.report import COMPARED_RELEASE, COMPARED_VERSION, Answer, Report
+from sim.whatif.settings import Load
+from sim.whatif.trials import Prediction, Spread
+from sim.wording import counted, listed
+from sim.world.releases import Release
+
+_WIDTH_MIN: Final = 40
+_WIDTH_MAX: Final = 120
+_CLIENTS: Final = (
+    "Publishers retry with a message ID, and move to another server after 2 s without a response. "
+    "A client that waits for its ping timeout instead stalls for much longer."
+)
+
+
+def about_the_model(release: Release) -> str:
+    """Return the statement of what the figures are, and of where they were checked."""
+    checked = (
+        f"For the failures marked *, the model was compared with real runs of nats-server {COMPARED_VERSION} on a few "
+        "typical configurations; docs/what-if.md lists the differences. The other failures were not compared."
+        if release is COMPARED_RELEASE
+        else f"Only the profile {COMPARED_RELEASE} was compared with a real server; this one was not."
+    )
+    return (
+        "These figures come from a model, not from nats-server. The simulator runs refjs with the known differences of "
+        f"{release} switched on. {checked}"
+    )
+
+
+def print_introduction(console: Console, release: Release, load: Load, seeds: int) -> None:
+    """Print what is true of every report: the model and the workload."""
+    workload = (
+        f"Workload: {counted(load.rate, 'message')} per second, {load.work_ms} ms of work on each, fetched in batches "
+        f"of {load.batch}. An outage lasts {load.down_ms / 1000:g} s. {_CLIENTS} Each figure is the median / the worst "
+        f"of {counted(seeds, 'seed')}; more seeds can find a worse case."
+    )
+    _paragraph(console, about_the_model(release), 0)
+    console.print()
+    _paragraph(console, workload, 0)
+
+
+def print_report(console: Console, report: Report) -> None:
+    """Print the figures of one stream, the settings that would change them, and the settings that were read."""
+    _heading(console, f"Stream {report.stream}")
+    console.print(_table(report))
+    if report.not_applicable:
+        _paragraph(console, f"Not possible with so few servers or replicas: {listed(report.not_applicable)}.")
+    for warning in report.warnings:
+        _paragraph(console, f"Warning: {warning}", style="yellow")
+    _heading(console, "Failures, and what would change their impact")
+    rules = list(dict.fromkeys(rule for answer in report.failures for rule in answer.rules))
+    for answer in report.failures:
+        numbers = [str(number) for number, rule in enumerate(rules, 1) if rule in answer.rules]
+        see = f" (rule{'s' * (len(numbers) > 1)} {listed(numbers)})" if numbers else ""
+        _paragraph(console, f"{answer.failure}: {answer.description}{see}")
+        for line in _details(answer, report.average_rate):
+            _paragraph(console, line, 6)
+    for number, rule in enumerate(rules, 1):
+        _paragraph(console, f"Rule {number}. {rule}")
+    _heading(console, "Settings used")
+    for origin in dict.fromkeys(used.origin for used in report.used):
+        values = ", ".join(f"{used.name} {used.value}" for used in report.used if used.origin == origin)
+        _paragraph(console, f"{values} ({origin})")
+    if report.ignored:
+        _heading(console, "Settings ignored")
+    for path, names in report.ignored.items():
+        _paragraph(console, f"{path}: {', '.join(names)}")
+
+
+def _heading(console: Console, text: str) -> None:
+    console.print()
+    console.print(Text(printable(text), style="bold"))
+
+
+def _paragraph(console: Console, text: str, indent: int = 2, style: str = "") -> None:
+    """Print wrapped text. Continuation lines of an indented paragraph are indented further."""
+    first, rest = " " * indent, " " * (indent and indent + 2)
+    width = max(_WIDTH_MIN, min(console.width, _WIDTH_MAX))
+    lines = wrap(
+        printable(text),
+        width,
+        initial_indent=first,
+        subsequent_indent=rest,
+        break_long_words=False,
+        break_on_hyphens=False,
+    )
+    console.print(Text("\n".join(lines), style=style), soft_wrap=True)
+
+
+def _table(report: Report) -> Table:
+    table = Table(box=None, pad_edge=False)
+    table.add_column("failure")
+    table.add_column("rules of")
+    for title in ("lost", "stall [s]", "duplicates"):
+        table.add_column(title, justify="right")
+    for answer in report.failures:
+        name = answer.failure + " *" * answer.compared
+        for first, rules, prediction in ((name, "nats-server", answer.nats_server), ("", "refjs", answer.refjs)):
+            lost, stall, duplicates = cells(prediction)
+            table.add_row(
+                first, rules, Text(lost, style="" if prediction.lost.worst == 0 else "red"), stall, duplicates
+            )
+    return table
+
+
+def cells(prediction: Prediction) -> tuple[str, str, str]:
+    """Return the lost messages, the stall and the duplicates, each as ``median / worst``."""
+    return (
+        _pair(prediction.lost, ",", "all"),
+        _pair(prediction.stall_seconds, ".1f", "endless"),
+        _pair(prediction.duplicates, ",", ""),
+    )
+
+
+def _pair(spread: Spread[int] | Spread[float], form: str, unbounded: str) -> str:
+    return " / ".join(unbounded if value is None else format(value, form) for value in (spread.median, spread.worst))
+
+
+def _details(answer: Answer, average_rate: float | None) -> Iterator[str]:
+    seconds = answer.nats_server.lost_seconds.worst
+    if answer.nats_server.lost.worst and seconds:
+        scaled = (
+            f", or about {seconds * average_rate:,.0f} messages at this stream's average rate" if average_rate else ""
+        )
+        yield f"The worst loss is {seconds:.0f} s of publishing{scaled}."
+    if twice := answer.nats_server.stored_twice.worst:
+        yield f"Retries store up to {counted(twice, 'message')} twice."
+    for change in answer.changes:
+        lost, stall, duplicates = cells(change.nats_server)
+        yield f"Simulated with `{change.change}`: lost {lost}, stall {stall}, duplicates {duplicates}"

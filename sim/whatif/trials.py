@@ -1,0 +1,126 @@
+"""Runs one failure with many seeds, and summarises the runs as a median and a worst case."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import dataclass
+from functools import partial
+from math import inf
+from typing import Final, Generic, TypeVar, final
+
+import msgspec
+
+from sim.campaigns.pool import Pool
+from sim.histories.records import Failed
+from sim.plans.plan import Plan
+from sim.scenarios.scenario import collect_garbage, infrequent_gc, run
+from sim.scenarios.whatif import whatif
+from sim.whatif.failures import FAILURES, START_MS, plan_of_failure
+from sim.whatif.impact import Impact, impact_of, was_ready
+from sim.whatif.settings import BadSettingsError, Load, Settings
+from sim.world.releases import Release
+
+_STARTS_MS: Final = (START_MS, 3 * START_MS, 9 * START_MS)
+"""The start times to try. Split votes can delay the first election, and so the creation of the stream."""
+
+Number = TypeVar("Number", int, float)
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class Case:
+    """One failure of one configuration, under the rules of one release."""
+
+    failure: str
+    settings: Settings
+    load: Load
+    release: Release
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class Trial:
+    """One run of a case."""
+
+    case: Case
+    seed: int
+    plan: Plan
+    impact: Impact
+
+
+@final
+class Spread(msgspec.Struct, Generic[Number], frozen=True):
+    """The median and the largest of some values. None stands for an unbounded value: all messages, or no recovery."""
+
+    median: Number | None
+    worst: Number | None
+
+
+@final
+class Prediction(msgspec.Struct, frozen=True):
+    """The impact of a failure over all seeds. The fields are those of ``Impact``."""
+
+    lost: Spread[int]
+    lost_seconds: Spread[float]
+    stall_seconds: Spread[float]
+    duplicates: Spread[int]
+    stored_twice: Spread[int]
+
+
+def run_trial(case: Case, seed: int) -> Trial:
+    """Simulate a case once. Raise ``BadSettingsError`` if the simulated servers cannot serve its settings."""
+    problem = "the clients never started"
+    for start_ms in _STARTS_MS:
+        collect_garbage()
+        plan = plan_of_failure(FAILURES[case.failure], case.settings, case.load, case.release, seed, start_ms=start_ms)
+        history = run(whatif(), seed, plan).history
+        failed = next(history.of(Failed), None)
+        if failed is None and was_ready(history, plan):
+            return Trial(case, seed, plan, impact_of(history))
+        problem = failed.findings[0] if failed else problem
+        if failed is not None and failed.what != "clients":
+            break
+    raise BadSettingsError(f"cannot simulate {case.failure} as {case.release} with seed {seed}: {problem}")
+
+
+def run_trials(
+    cases: Iterable[Case], seeds: range, pool: Pool[Trial] | None, advance: Callable[[], None]
+) -> dict[Case, list[Trial]]:
+    """Run every case with every seed, in ``pool`` or else in this process. ``advance`` is called after each run."""
+    trials: dict[Case, list[Trial]] = {case: [] for case in cases}
+    tasks = [partial(run_trial, case, seed) for case in trials for seed in seeds]
+    if pool is not None:
+        for task in tasks:
+            pool.submit(task)
+    with infrequent_gc():
+        for task in tasks:
+            trial = task() if pool is None else pool.next_result()
+            trials[trial.case].append(trial)
+            advance()
+    return {case: sorted(found, key=lambda trial: trial.seed) for case, found in trials.items()}
+
+
+def summarise(impacts: Sequence[Impact]) -> Prediction:
+    """Return the median and the worst case of each figure."""
+    return Prediction(
+        _spread([impact.lost for impact in impacts]),
+        _spread([impact.lost_seconds for impact in impacts]),
+        _spread([impact.stall_seconds for impact in impacts]),
+        _spread([impact.duplicates for impact in impacts]),
+        _spread([impact.stored_twice for impact in impacts]),
+    )
+
+
+def worst_trial(trials: Sequence[Trial]) -> Trial:
+    """Return the run that lost the most, or else the one that stalled the longest."""
+    return max(trials, key=lambda trial: (size(trial.impact.lost), size(trial.impact.stall_seconds)))
+
+
+def size(value: float | None) -> float:
+    """Return a figure as a number that can be compared, with infinity for an unbounded figure."""
+    return inf if value is None else value
+
+
+def _spread(values: Sequence[Number | None]) -> Spread[Number]:
+    ordered = sorted(values, key=size)
+    return Spread(ordered[len(ordered) // 2], ordered[-1])

@@ -1,0 +1,177 @@
+"""``whatif`` reads configuration files and stream and consumer info, and never repeats a secret.
+
+The JSON files in ``files`` were printed by version 0.5.1 of the ``nats`` command for nats-server 2.15.4.
+"""
+
+from __future__ import annotations
+
+import json
+import subprocess
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from refjs.testing.peer import RealServer
+from refjs.types.units import MINUTE, SECOND
+from sim.whatif.inputs import FILE_BYTES_MAX, read_files
+from sim.whatif.settings import BadSettingsError, Consumer, Provenance, Settings, duration_text
+from tests.support import toolchains
+
+FILES: Final = Path(__file__).parent / "files"
+SECRET: Final = "hunter2"
+
+
+def read(folder: Path, *texts: str, servers: int | None = None) -> tuple[Settings, Provenance]:
+    """Write each text to a file, and return the settings of the only stream."""
+    paths = [folder / f"file{number}" for number in range(len(texts))]
+    for path, text in zip(paths, texts, strict=True):
+        path.write_text(text)
+    (found,) = read_files(paths, servers)
+    return found
+
+
+def info(name: str, **config: object) -> str:
+    """Return a stored output of the ``nats`` command with some settings changed."""
+    data = json.loads((FILES / f"{name}.json").read_text())
+    data["config"] |= config
+    return json.dumps(data)
+
+
+def test_a_helm_file_and_the_output_of_the_nats_command_are_read() -> None:
+    """Unset variables and missing certificates do no harm, and every other setting is listed by name only."""
+    ((settings, notes),) = read_files(
+        FILES / name for name in ("helm.conf", "stream.json", "consumer.json", "push.json")
+    )
+
+    assert (settings.servers, settings.sync_interval, settings.num_replicas) == (3, 2 * MINUTE, 3)
+    assert settings.average_rate == pytest.approx(93.8, abs=0.1)
+    pull, push = settings.consumers
+    assert pull == Consumer("billing", "explicit", 30 * SECOND)
+    assert (push.is_push, push.ack_wait, push.backoff[1], push.max_deliver) == (True, MINUTE, 174 * SECOND, 20)
+    assert {"tls", "jetstream.key", "cluster.authorization"} <= set(notes.ignored[str(FILES / "helm.conf")])
+    assert "max_age" in notes.ignored[str(FILES / "stream.json")]
+    assert SECRET not in repr(notes)
+
+
+def test_includes_and_variables_are_resolved(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A setting can come from an included file, a variable or the environment."""
+    (tmp_path / "js.conf").write_text("EVERY: 10\njetstream { Sync: $EVERY }")
+    monkeypatch.setenv("WHATIF_SYNC", "always")
+
+    assert read(tmp_path, "include ./js.conf")[0].sync_interval == 10 * SECOND
+    assert read(tmp_path, "jetstream { sync_interval: $WHATIF_SYNC }")[0].sync_interval == 0
+
+
+def routes(count: int) -> str:
+    """Return a configuration with ``count`` routes."""
+    return f"cluster {{ routes: [{', '.join(f'nats://s{number}:6222' for number in range(count))}] }}"
+
+
+@pytest.mark.parametrize(
+    ("texts", "servers"),
+    [
+        ((), 3),
+        (("jetstream: enabled",), 1),
+        ((routes(1),), 3),
+        ((routes(2),), 3),
+        ((routes(4),), 5),
+        ((routes(5),), 5),
+        ((routes(3),) * 4, 4),
+        ((routes(5),) * 2, 5),
+        ((routes(20),), 9),
+        ((info("stream", num_replicas=1),), 3),
+        ((routes(1), info("stream", num_replicas=5)), 5),
+        (('{"config": {"name": "S"}, "cluster": {"leader": "n1"}}',), 1),
+    ],
+)
+def test_the_cluster_size_is_inferred(tmp_path: Path, texts: tuple[str, ...], servers: int) -> None:
+    """The routes, the number of files and the stream's replicas all count."""
+    assert read(tmp_path, *texts)[0].servers == servers
+
+
+@pytest.mark.parametrize(
+    ("texts", "warning"),
+    [
+        (('jetstream {sync_interval: "1h"}',), "`sync_interval` is simulated as 10m"),
+        (("jetstream {sync_interval: always}", "jetstream {}"), "differ in `sync_interval`"),
+        ((info("stream", retention="workqueue"),), "`retention` is simulated as `limits`"),
+        ((info("stream", num_replicas=1, persist_mode="async"),), "`persist_mode: async` is not modelled"),
+        ((info("stream", mirror={"name": "X"}),), "`mirror` and `sources` are not simulated"),
+        ((info("stream"), info("consumer", num_replicas=1)), "fewer replicas than its stream"),
+        ((info("stream"), info("consumer", durable_name="")), "fewer replicas than its stream"),
+        ((info("stream"), info("consumer", ack_wait=3_600 * SECOND)), "`ack_wait` of billing is simulated as 10m"),
+    ],
+)
+def test_a_setting_outside_the_model_gets_a_warning(tmp_path: Path, texts: tuple[str, ...], warning: str) -> None:
+    """The report says so if a setting could change an answer but is not simulated as written."""
+    (only,) = read(tmp_path, *texts)[1].warnings
+
+    assert warning in only
+
+
+@pytest.mark.parametrize(
+    ("texts", "problem"),
+    [
+        ((f'port: 1\npassword: "{SECRET}\\q"',), "syntax error on line 2"),
+        ((f"port: 1\nusers: [{SECRET} {SECRET}]",), "syntax error"),
+        ((f"port: 1\n{SECRET}",), "syntax error"),
+        (("port: 1\ntoken: 99999999999999999999999",), "syntax error;"),
+        (("include ./file1", f"token: [{SECRET} x]"), "file1, which"),
+        (("include ./missing.conf",), "missing.conf: no such file"),
+        (("include ./file0",), "includes itself"),
+        ((f"jetstream {{sync_interval: {SECRET}}}",), 'must be "always" or a duration'),
+        ((f"jetstream {{sync_interval: ${SECRET}}}",), "environment variable that is not set"),
+        (("jetstream: disabled",), "disables JetStream"),
+        (("jetstream {enabled: false}",), "disables JetStream"),
+        (("",), "is neither"),
+        ((f'{{"token": "{SECRET}"}}',), "is neither"),
+        ((info("stream")[:-5],), "not valid JSON"),
+        ((info("stream", storage=SECRET),), "storage: unknown value"),
+        ((info("stream", num_replicas=7),), "num_replicas: must be at most 5"),
+        ((info("consumer"),), "also pass the output of `nats stream info --json`"),
+        ((info("stream"), info("consumer", ack_wait="30s")), "ack_wait: expected"),
+        ((info("stream"), info("push", max_deliver=2)), "a server would reject the consumer"),
+        ((info("stream"), *[info("consumer")] * 6), "at most 5 consumers"),
+    ],
+)
+def test_bad_input_gets_one_sentence_without_secrets(tmp_path: Path, texts: tuple[str, ...], problem: str) -> None:
+    """The message says what is wrong, and quotes no value from the file."""
+    with pytest.raises(BadSettingsError) as raised:
+        read(tmp_path, *texts)
+
+    assert problem in str(raised.value)
+    assert not any(text in str(raised.value) for text in (SECRET, "99999999", "\n"))
+
+
+def test_unreadable_files_and_too_few_servers_are_refused(tmp_path: Path) -> None:
+    """A missing file, a huge file and an impossible cluster size are invalid input."""
+    with pytest.raises(BadSettingsError, match="cannot read"):
+        read_files([tmp_path / "missing"])
+    with pytest.raises(BadSettingsError, match="larger than 16 MiB"):
+        read(tmp_path, " " * (FILE_BYTES_MAX + 1))
+    with pytest.raises(BadSettingsError, match="--servers is too small"):
+        read(tmp_path, info("stream"), servers=2)
+
+
+def test_durations_are_short() -> None:
+    """Only units that are zero are dropped."""
+    assert [duration_text(each * SECOND) for each in (10, 90, 120, 600, 3_600)] == ["10s", "1m30s", "2m", "10m", "1h"]
+
+
+@pytest.mark.interop
+@pytest.mark.peer
+def test_fresh_output_of_the_nats_command_is_read(tmp_path: Path) -> None:
+    """The files need no editing after ``nats stream info --json`` and ``nats consumer info --json``."""
+    with RealServer() as server:
+
+        def nats(words: str) -> str:
+            command = [toolchains.nats_command(), "--no-context", "-s", server.url, *words.split()]
+            return subprocess.run(command, check=True, capture_output=True, text=True, timeout=60).stdout
+
+        nats("stream add S --subjects s --storage memory --dupe-window 10s --defaults")
+        nats("consumer add S C --pull --ack all --wait 7s --max-pending 5 --defaults")
+        settings, _ = read(tmp_path, nats("stream info S --json"), nats("consumer info S C --json"))
+
+    consumer = Consumer("C", "all", 7 * SECOND, max_ack_pending=5)
+    assert settings == Settings("S", 1, 2 * MINUTE, 1, "memory", 10 * SECOND, (consumer,))

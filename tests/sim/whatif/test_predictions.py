@@ -1,0 +1,144 @@
+"""``whatif`` measures losses, stalls and duplicates, and simulates the settings that would change them."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from refjs.cli.main import main
+from refjs.types.units import SECOND
+from sim.histories.history import History
+from sim.histories.records import Completed, Delivered, Ended, Invoked, Outcome
+from sim.whatif.failures import FAILURES, plan_of_failure
+from sim.whatif.impact import Impact, impact_of
+from sim.whatif.report import Study
+from sim.whatif.settings import Consumer, Load, Provenance, Settings
+from sim.whatif.trials import Case, Spread, run_trial, summarise
+from sim.world.releases import Release
+
+NATS: Final = Release.NATS_2_15
+SHORT: Final = Load(down_ms=2_000)
+
+
+def test_a_stall_lasts_until_the_next_acknowledgement() -> None:
+    """A publish that is given up does not end the stall, and each repeated delivery is a duplicate."""
+    history = History()
+    for number, (began, ended, outcome) in enumerate([(0, 50, "ok"), (51, 81, "unknown"), (82, 91, "ok")], 1):
+        history.add(Invoked(began * SECOND, "p1", number, "ORDERS", f"m{number}"))
+        history.add(Completed(ended * SECOND, "p1", number, Outcome(outcome), number))
+    for consumer in ("a", "a", "a", "b", "b"):
+        history.add(Delivered(92 * SECOND, "c", consumer, 1, 1, "m1"))
+    assert impact_of(history) == Impact(0, 0.0, 40.0, 2, 0)
+
+    history.add(Invoked(92 * SECOND, "p1", 4, "ORDERS", "m4"))
+    history.add(Ended(99 * SECOND, 0, 0))
+    assert impact_of(history).stall_seconds is None
+
+
+def test_an_unbounded_figure_is_the_worst() -> None:
+    """None sorts after every number."""
+    summary = summarise([Impact(lost, 0.0, 1.0, 0, 0) for lost in (None, 3, 7)])
+
+    assert summary.lost == Spread(7, None)
+
+
+def test_the_first_seeds_cover_the_fsync_interval_evenly() -> None:
+    """Seed 0 cuts the power just before an fsync, which loses the most."""
+    plans = [plan_of_failure(FAILURES["power_all"], Settings(), Load(), NATS, seed) for seed in range(4)]
+
+    assert [round(plan.faults[0].at_ms / 1_000) - 120 for plan in plans] == [120, 60, 90, 30]
+
+
+def test_the_command_reports_a_loss_and_simulates_its_remedy(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """A power failure loses one interval of messages on nats-server, and none with ``always`` or on refjs."""
+    config = tmp_path / "nats.conf"
+    config.write_text('jetstream {sync_interval: "5s", key: hunter2}\ncluster {routes: ["nats://u:hunter2@a:1"]}')
+    words = ["--failure", "power_all", "--seeds", "1", "--down", "1", "--jobs", "1", "--plans", str(tmp_path / "out")]
+
+    assert main(["sim", "whatif", str(config), *words, "--json"]) == 0
+
+    printed = capsys.readouterr().out
+    (answer,) = json.loads(printed)["streams"][0]["failures"]
+    assert 14 <= answer["nats_server"]["lost"]["worst"] <= 15
+    assert answer["refjs"]["lost"] == {"median": 0, "worst": 0}
+    assert [(each["change"], each["nats_server"]["lost"]["worst"]) for each in answer["changes"]] == [
+        ("sync_interval: always", 0)
+    ]
+    assert not answer["compared"]
+    plan = tmp_path / "out" / "ORDERS-power_all.yaml"
+    assert "hunter2" not in printed + plan.read_text()
+
+
+def test_the_text_names_the_model_and_the_settings(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """A standalone memory stream loses everything in a kill. Control characters in names are escaped."""
+    stream = tmp_path / "stream.json"
+    stream.write_text(json.dumps({"config": {"name": "S\x1b[2J", "storage": "memory", "max_msgs": 5}}))
+    words = ["--failure", "kill", "--failure", "partition", "--seeds", "1", "--down", "1", "--jobs", "1"]
+
+    assert main(["sim", "whatif", str(stream), *words]) == 0
+
+    text = " ".join(capsys.readouterr().out.split())
+    for expected in (
+        "These figures come from a model, not from nats-server.",
+        "Stream S\\x1b[2J",
+        "kill * nats-server all / all",
+        "Simulated with `storage: file`: lost 0 / 0",
+        "Simulated with `num_replicas: 3, servers: 3`: lost 0 / 0",
+        "so few servers or replicas: partition",
+        "sync_interval 2m (default)",
+        "stream.json: max_msgs",
+    ):
+        assert expected in text
+
+
+@pytest.mark.parametrize("words", [["--failure", "flood"], ["--profile", "safe"], ["missing.conf"]])
+def test_bad_arguments_exit_with_code_2(words: list[str], capsys: pytest.CaptureFixture[str]) -> None:
+    """The error is one line."""
+    assert main(["sim", "whatif", *words]) == 2
+    assert len(capsys.readouterr().err.splitlines()) == 1
+
+
+@pytest.mark.long
+def test_only_nats_server_loses_a_replicated_memory_stream() -> None:
+    """refjs keeps the Raft log of a memory stream on disk. One restart loses nothing under either rules."""
+
+    def lost(failure: str, release: Release) -> int | None:
+        return run_trial(Case(failure, Settings(storage="memory"), SHORT, release), 0).impact.lost
+
+    assert (lost("kill_all", NATS), lost("kill_all", Release.SAFE), lost("kill", NATS)) == (None, 0, 0)
+
+
+@pytest.mark.long
+def test_a_short_ack_wait_is_named_as_the_cause_of_duplicates() -> None:
+    """A worker needs longer for a batch than ``ack_wait`` allows, so a backlog is delivered repeatedly."""
+    settings = Settings(servers=1, num_replicas=1, consumers=(Consumer(ack_wait=SECOND // 2),))
+
+    report, _ = Study([FAILURES["worker_crash"]], SHORT, NATS, range(1)).answer(settings, Provenance())
+
+    (answer,) = report.failures
+    (change,) = answer.changes
+    assert change.change == "ack_wait: 30s"
+    assert (change.nats_server.duplicates.worst or 0) <= 1 < (answer.nats_server.duplicates.worst or 0)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "settings",
+    [
+        Settings(servers=1, num_replicas=1, sync_interval=5 * SECOND),
+        Settings(num_replicas=1, storage="memory", consumers=(Consumer(ack_policy="none", is_push=True),)),
+        Settings(num_replicas=2, sync_interval=0, consumers=(Consumer(), Consumer(ack_policy="all"))),
+        Settings(servers=5, sync_interval=5 * SECOND, duplicate_window=SECOND),
+    ],
+)
+def test_every_failure_can_be_simulated(settings: Settings) -> None:
+    """All failures and their remedies run for unusual configurations, and a replicated refjs stream loses nothing."""
+    report, plans = Study(list(FAILURES.values()), SHORT, NATS, range(1)).answer(settings, Provenance())
+
+    assert {*plans, *report.not_applicable} == set(FAILURES)
+    assert settings.num_replicas == 1 or all(answer.refjs.lost.worst == 0 for answer in report.failures)
