@@ -10,7 +10,7 @@ from operator import itemgetter
 from random import Random
 from typing import Final
 
-from refjs.conform.families import cases, hunted
+from refjs.conform.families import FAMILIES, hunted
 from refjs.conform.families.needs import applies_to
 from refjs.conform.hunting.symptoms import features
 from refjs.conform.traces.builder import Case, needs_time
@@ -67,12 +67,14 @@ def need_of(trace: Trace) -> Need:
     return Need.TIME if needs_time(trace) or depends_on_time(trace) else Need.NOTHING
 
 
-def generated(need: Need, profile: Profile, seed: int) -> Iterator[Case]:
+def generated(need: Need, profile: Profile, seed: int, part: Part = Part.ALL) -> Iterator[Case]:
     """Yield the generated test cases that require ``need`` and apply to the given release, shuffled by ``seed``.
 
     Cases for different rules alternate, so that even a short search covers every rule.
     """
-    chosen = [case for case in (*cases(profile), *hunted.cases(profile)) if need_of(case.trace) is need]
+    families = hunted.CONFIGURING if part is Part.SETUPS else (*FAMILIES, *hunted.FAMILIES)
+    needed = (case for family in families for case in family() if need_of(case.trace) is need)
+    chosen = [case for case in needed if part.includes(case.trace) and applies_to(case.trace, profile)]
     Random(seed).shuffle(chosen)  # noqa: S311 - not a secret
     chosen = _in_turns(_in_turns(chosen, lambda case: case.title), lambda case: case.rules[0])
     yield from _in_batches(chosen) if need is Need.RESTARTS else chosen

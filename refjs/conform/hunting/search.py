@@ -159,7 +159,7 @@ class Searcher:
         target = Target(server.target if server else task.url, profile(task.release), strict=task.strict)
         if server is not None and task.need is Need.RESTARTS:
             target = target.owning(server)._replace(factors=RESTARTING)
-        chosen = (case for case in generated(task.need, target.profile, task.seed) if task.part.includes(case.trace))
+        chosen = generated(task.need, target.profile, task.seed, task.part)
         self._generated += self._possible(server, task.selection.of_generated(chosen))
         scheduler = Scheduler(target.comparison(task.need))
         triage = Triage(scheduler, self._causes, self._send_cause)

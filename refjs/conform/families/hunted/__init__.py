@@ -26,6 +26,8 @@ from refjs.conform.families.needs import applies_to
 from refjs.conform.traces.builder import Case, Family
 from refjs.types.profile import DEFAULT, Profile
 
+CONFIGURING: Final[tuple[Family, ...]] = (accounts.cases, stores.cases)
+"""The families whose cases configure the server."""
 FAMILIES: Final[tuple[Family, ...]] = (
     side_effects.cases,
     lifetimes.cases,
@@ -35,8 +37,7 @@ FAMILIES: Final[tuple[Family, ...]] = (
     volume.cases,
     traffic.cases,
     deadlines.cases,
-    accounts.cases,
-    stores.cases,
+    *CONFIGURING,
     audits.cases,
 )
 

@@ -62,7 +62,7 @@ _LIMITS: Final = frozenset({"max_msgs", "max_msgs_per_subject", "max_bytes"})
 def cases() -> Iterator[Case]:
     """Yield the extension of each sampled case."""
     endings = list(_ENDINGS.items())
-    for case in families.cases():
+    for case in (case for family in families.FAMILIES for case in family()):
         number = crc32(case.name.encode(errors="replace")) % _SAMPLE
         if number < len(endings) and _is_suitable(case, endings[number][1]):
             yield _extended(case, *endings[number])
