@@ -435,6 +435,10 @@ class ClusterLogs(Logs):
         for name in self._disk.list(LEFT):
             self._disk.remove(name)
 
+    def placed_in(self, assignment: AssignStream) -> int:
+        """Return the revision of the assignment that placed the stream on this server, or 0 if there is none."""
+        return self._revision(_since(assignment))
+
     def _revision(self, name: str) -> int:
         """Return the revision number stored in the file ``name``: 0 if the file is missing, 1 if it is damaged."""
         try:
@@ -488,10 +492,10 @@ class ClusterLogs(Logs):
         group = self.groups.get(assignment.group)
         if adopted is None or group is None:
             return False
-        return max(adopted, _last_revision(group), self._revision(_since(assignment))) > assignment.revision
+        return max(adopted, last_revision(group), self._revision(_since(assignment))) > assignment.revision
 
 
-def _last_revision(group: Group) -> int:
+def last_revision(group: Group) -> int:
     """Return the latest revision of the stream's assignment that is stored but not yet applied, or 0.
 
     After a restart, a replica applies no log entries until its group has a leader, even if the entries were

@@ -11,7 +11,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Container, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, Final
 
 from refjs.errors import table
 from refjs.errors.table import ApiError
@@ -68,6 +68,14 @@ class Logs(ABC):
 
         A log is deleted if ``mark_unassigned`` marked it and its group is not in ``known``.
         """
+
+    def is_borrowed(self, assignment: AssignStream) -> bool:
+        """Return whether the stream belongs to another metadata log, so that snapshots must leave it out."""
+        return False
+
+    def why_not_changed(self, entry: MetaEntry) -> ApiError | None:
+        """Return an error if ``entry`` would update or delete a stream that belongs to another metadata log."""
+        return None
 
     def has_kept(self, assignment: AssignStream) -> bool:
         """Return whether this server's disk still holds a replica of the stream from an earlier stream assignment."""
@@ -147,7 +155,6 @@ _UNASSIGNED: Final = "unborn/"
 """The directory of the marker files that identify streams whose restore has not yet completed."""
 
 
-@final
 class LocalLogs(Logs):
     """The logs of a standalone server, which keeps file streams on ``disk`` and memory streams in memory.
 
@@ -181,6 +188,14 @@ class LocalLogs(Logs):
         """
 
     def open_meta(self) -> tuple[Log[MetaEntry], list[tuple[int, MetaEntry]]]:
+        opened = self.open_own_meta()
+        if self._disk.list("_meta_/"):  # A server process serves some of them (``cluster.detached``).
+            text = "JetStream streams that were stored in cluster mode are not served in standalone mode"
+            self._lines.append(LogLine(Level.WARN, text))
+        return opened
+
+    def open_own_meta(self) -> tuple[Log[MetaEntry], list[tuple[int, MetaEntry]]]:
+        """Open the standalone metadata log, and return the log and its recovered entries."""
         from refjs.replica.metadata_entries import AssignStream, MetadataCodec, read_assignments
         from refjs.storage.encrypted_log import open_sealed
 
@@ -195,9 +210,6 @@ class LocalLogs(Logs):
             self._lines.append(LogLine(Level.ERROR, f"{text}; their files are left untouched"))
         if log.repaired:
             self._lines.append(LogLine(Level.WARN, f"JetStream log {log.repaired}"))
-        if self._disk.list("_meta_/"):
-            text = "JetStream streams that were stored in cluster mode are not served in standalone mode"
-            self._lines.append(LogLine(Level.WARN, text))
         known: list[tuple[int, MetaEntry]] = [(0, each) for each in read_assignments(log.snapshot)]
         self._known = {entry.group for _, entry in known + held if isinstance(entry, AssignStream)}
         return log, known + held

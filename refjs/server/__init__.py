@@ -10,6 +10,7 @@ the broker and executes the resulting effects. ``connection`` holds the code sha
 - ``layers``: the TLS and WebSocket layers between a socket and a connection
 - ``links``: route and leaf node connections to other servers
 - ``machine``: access to files, the clock, memory and cryptography
+- ``store``: the checks and repairs before a store directory is opened
 - ``log``: the server log
 """
 

@@ -35,7 +35,7 @@ from refjs.server.listen import Sockets, StartError, addresses
 from refjs.server.listeners import Listeners
 from refjs.server.log import protocol_trace
 from refjs.server.log.logs import Log
-from refjs.server.machine import encryption, files
+from refjs.server.machine import encryption
 from refjs.server.machine.capacity import capacity_of
 from refjs.server.machine.clock import Clock
 from refjs.server.machine.crypto import LibraryCrypto
@@ -54,6 +54,7 @@ from refjs.types.units import ConnId, Nanos, ServerId
 if TYPE_CHECKING:
     from refjs.cluster.node import Node
     from refjs.server.links.routes import Endpoints, Routes
+    from refjs.server.machine.files import FileDisk
     from refjs.server.monitor_http import Mount
     from refjs.server.monitor_listener import MonitorListener
 
@@ -133,7 +134,7 @@ class Server:
         facts = facts_of(options, self._capacity, started=self._started, loaded=self._started)
         self._gauges = Gauges(facts, self._pending, self._stalled)
         self._node: EventLoop | None = None
-        self._disk: files.FileDisk | None = None
+        self._disk: FileDisk | None = None
         self._retired = False
         """Whether the server is in lame duck mode, in which it is no longer advertised to clients."""
         self._listeners: Listeners | None = None
@@ -362,12 +363,9 @@ class Server:
         self._check_shares()
         if Path(self.options.store_dir or "/").is_file():
             raise StartError("Can't start JetStream: storage directory is not a directory")
-        try:
-            self._disk = files.FileDisk(self.options.jetstream_dir)
-        except DiskError as error:
-            raise StartError(f"Can't start JetStream: {error}") from error
-        if not self._disk.is_locked:
-            self.log.write(Level.WARN, "Storage directory cannot be locked: make sure that no other server uses it")
+        from refjs.server.store.opening import open_store
+
+        self._disk = open_store(self.options, self._store_keys(), self.name, self.log)
         if not self.options.store_dir:
             self.log.write(Level.WARN, "Temporary storage directory used, data could be lost on system reboot")
         self.log.note("---------------- JETSTREAM ----------------")
@@ -527,6 +525,12 @@ class Server:
         if self._harness is not None:
             return self._harness.machine(options, seams), None
         try:
+            if self._routes is None and self._disk is not None and self._disk.list("_meta_/"):
+                from refjs.cluster.detached import DetachedMember
+
+                alone = DetachedMember(options, disk=self._disk, keys=self._store_keys(), now=now, seed=seed, **seams)
+                self.broker = alone.broker
+                return alone, None
             if self._routes is None:
                 self.broker = Broker(options, now=now, seed=seed, disk=self._disk, keys=self._store_keys(), **seams)
                 return self.broker, None

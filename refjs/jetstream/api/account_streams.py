@@ -70,7 +70,7 @@ class AccountStreams:
     def new_group(self, name: str, rng: Rng) -> str:
         """Generate a unique name for a stream's Raft group. The group name is a valid file name on any file system."""
         # Intern the group name, because ``Reader.text`` also interns the names that it decodes.
-        return intern(f"{_legible(self.account.name)}/{_legible(name)}-{rng.token(8).decode()}")
+        return intern(f"{legible(self.account.name)}/{legible(name)}-{rng.token(8).decode()}")
 
     def remove(self, name: str) -> AssignStream | None:
         """Remove a stream from the account and return its assignment, or None if the stream is unknown."""
@@ -145,7 +145,7 @@ class AccountStreams:
         return sum(len(host.replica.consumers) for host in self.hosts.values())
 
 
-def _legible(name: str) -> str:
+def legible(name: str) -> str:
     """Sanitize a client-chosen name so that it is safe to use in a file name (STR-CFG-001)."""
     return "".join(
         char if char.isascii() and (char.isalnum() or char in "$_-") else "_" for char in name[:_LEGIBLE_MAX]

@@ -196,6 +196,11 @@ class JetStream(AccountWatcher):
         """
         if done is not None and not self.queue.admits_change(len(self._waiting)):
             return
+        refused = self._engine.logs.why_not_changed(entry)
+        if refused is not None:
+            if done is not None:
+                done(refused)
+            return
         try:
             index = self.meta.propose(entry)
             if index and done is not None:
@@ -246,7 +251,7 @@ class JetStream(AccountWatcher):
 
     def snapshot(self) -> bytes:
         """Serialize all stream assignments in a canonical encoding."""
-        return write_assignments(self.assignments())
+        return write_assignments([each for each in self.assignments() if not self._engine.logs.is_borrowed(each)])
 
     def _restore(self, snapshot: bytes) -> None:
         """Load all stream assignments from a metadata snapshot, and delete streams that the snapshot omits."""

@@ -1,0 +1,65 @@
+"""Recognizes a store directory that holds nats-server's data, which refjs cannot read (CFG-JS-010).
+
+The check only lists directories, and runs before refjs creates or removes anything in the store.
+"""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+from typing import Final
+
+from refjs.server.listen import StartError
+from refjs.types.quoting import go_quote
+
+_NAMES_SHOWN: Final = 3
+_HOW_TO_MIGRATE: Final = (
+    "to migrate, run `nats account backup DIR` against nats-server, start refjs with another store directory, and run "
+    "`nats account restore DIR`"
+)
+
+
+def check_foreign(root: Path) -> str:
+    """Return a warning if ``root`` holds data of both servers, or an empty string if it has none of nats-server's.
+
+    Raise ``StartError`` if it holds only nats-server's data, because refjs would look like an empty server.
+    """
+    found = _describe(root)
+    if not found:
+        return ""
+    text = f"store directory {go_quote(str(root))} holds {found}, which refjs cannot read"
+    if _has_own_data(root):
+        return f"JetStream {text}; refjs serves only its own streams; {_HOW_TO_MIGRATE}"
+    raise StartError(f"Can't start JetStream: {text}; {_HOW_TO_MIGRATE}; no file was changed")
+
+
+def _describe(root: Path) -> str:
+    """Return a description of nats-server's data in ``root``, or an empty string if there is none."""
+    accounts = _names(root)
+    streams = [
+        f"{account} > {stream}"
+        for account in accounts
+        for stream in _names(root / account / "streams")
+        if {"meta.inf", "msgs"} & set(_names(root / account / "streams" / stream))
+    ]
+    if streams:
+        shown = ", ".join(go_quote(name) for name in streams[:_NAMES_SHOWN])
+        more = f" and {len(streams) - _NAMES_SHOWN} more" if len(streams) > _NAMES_SHOWN else ""
+        return f"{len(streams)} {'stream' if len(streams) == 1 else 'streams'} of nats-server ({shown}{more})"
+    is_member = any(_names(root / account / "_js_" / "_meta_") for account in accounts)
+    return "the metadata of a nats-server cluster" if is_member else ""
+
+
+def _has_own_data(root: Path) -> bool:
+    """Return whether ``root`` holds the metadata of a refjs cluster or a file of a standalone refjs stream."""
+    if any(name.startswith("log") for name in _names(root / "_meta_")):
+        return True
+    return any(name.endswith((".seg", ".log")) for _, _, names in os.walk(root / "streams") for name in names)
+
+
+def _names(directory: Path) -> list[str]:
+    """Return the sorted names in a directory, or an empty list if it is missing or cannot be listed."""
+    try:
+        return sorted(entry.name for entry in directory.iterdir())
+    except OSError:
+        return []

@@ -1,0 +1,175 @@
+"""A store that nats-server has written or visited never makes refjs look like an empty server."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any, Final
+from zipfile import ZipFile
+
+import pytest
+
+from refjs.account.config import AccountConfig, SecurityConfig
+from refjs.server.listen import StartError
+from refjs.server.log.logs import Log
+from refjs.server.machine.files import FileDisk
+from refjs.server.options import ServerOptions
+from refjs.server.store.opening import open_store
+from refjs.storage.cipher import Keyring, NoKeys
+from refjs.storage.memory import MemoryDisk
+from refjs.testing.virtual import VirtualServer
+from refjs.wire import client as wire
+from refjs.wire.client import ClientParser, MsgReceived
+from tests.stores import samples
+
+_SAMPLES: Final = Path(samples.__file__).parent / "version_3"
+_NATS_STREAM: Final = ("$G/streams/ORDERS/meta.inf", "$G/streams/ORDERS/msgs/1.blk")
+_NATS_MEMBER: Final = ("$SYS/_js_/_meta_/peers.idx",)
+
+
+@contextmanager
+def _opened(home: Path, keys: Keyring | None = None, accounts: tuple[str, ...] = ()) -> Iterator[FileDisk]:
+    security = SecurityConfig(accounts=tuple(AccountConfig(name) for name in accounts))
+    log = Log(str(home / "log"))
+    try:
+        disk = open_store(ServerOptions(store_dir=str(home), security=security), keys or NoKeys(), "n1", log)
+    finally:
+        log.close()
+    try:
+        yield disk
+    finally:
+        disk.close()
+
+
+def _request(server: VirtualServer, subject: bytes, body: object = None) -> Any:  # noqa: ANN401 - JSON
+    client, payload = server.connect(), b"" if body is None else json.dumps(body).encode()
+    client.send(wire.connect(b'{"verbose":false}') + wire.sub(b"r", b"1") + wire.pub(subject, payload, b"r"))
+    [answer] = [each for each in ClientParser().feed(client.receive()) if isinstance(each, MsgReceived)]
+    return json.loads(answer.payload)
+
+
+def _write(home: Path, names: tuple[str, ...]) -> None:
+    for name in names:
+        (home / "jetstream" / name).parent.mkdir(parents=True, exist_ok=True)
+        (home / "jetstream" / name).write_bytes(b"data")
+
+
+def _files(home: Path) -> dict[Path, bytes]:
+    return {each: each.read_bytes() for each in (home / "jetstream").rglob("[!.]*") if each.is_file()}
+
+
+def _with_streams(home: Path, *names: str) -> None:
+    with _opened(home) as disk:
+        server = VirtualServer(disk=disk)
+        for name in names:
+            _request(server, b"$JS.API.STREAM.CREATE.%b" % name.encode(), {"name": name})
+
+
+def _visit(home: Path) -> None:
+    """Do what nats-server does if accounts are configured: delete the files at the top of the store."""
+    for path in (home / "jetstream").iterdir():
+        if path.is_file():
+            path.unlink()
+
+
+@pytest.mark.req("CFG-JS-010")
+@pytest.mark.parametrize(
+    ("names", "found"),
+    [
+        (_NATS_STREAM, '1 stream of nats-server ("$G > ORDERS")'),
+        (_NATS_MEMBER, "the metadata of a nats-server cluster"),
+        (tuple(f"streams/streams/S{n}/meta.inf" for n in range(5)), '"streams > S2" and 2 more)'),
+        (("A/streams/a\nb/meta.inf",), '("A > a\\nb")'),
+    ],
+)
+def test_a_store_of_nats_server_is_refused(tmp_path: Path, names: tuple[str, ...], found: str) -> None:
+    """The error names what was found and the commands that migrate it, and nothing is created or removed."""
+    _write(tmp_path, names)
+    before = sorted((tmp_path / "jetstream").rglob("*"))
+    with pytest.raises(StartError, match=r"nats account backup.*nats account restore") as refusal, _opened(tmp_path):
+        pass
+    assert found in str(refusal.value)
+    assert sorted((tmp_path / "jetstream").rglob("*")) == before
+
+
+@pytest.mark.req("CFG-JS-010")
+def test_own_streams_are_served_beside_foreign_ones(tmp_path: Path) -> None:
+    """An empty nats-server leaves no data behind. If both servers have streams, refjs warns and serves its own."""
+    (tmp_path / "jetstream/$G/streams").mkdir(parents=True)
+    _with_streams(tmp_path, "OURS")
+    assert "nats-server" not in (tmp_path / "log").read_text()
+    _write(tmp_path, _NATS_STREAM)
+    with _opened(tmp_path) as disk:
+        assert _request(VirtualServer(disk=disk), b"$JS.API.STREAM.NAMES")["streams"] == ["OURS"]
+    assert '[WRN] JetStream store directory "' in (tmp_path / "log").read_text()
+
+
+@pytest.mark.req("CFG-JS-011")
+@pytest.mark.parametrize("kind", ["alone", "alone-encrypted"])
+def test_the_metadata_is_rebuilt_from_the_streams(tmp_path: Path, kind: str) -> None:
+    """Every stream of a released store, updated or checkpointed, has the same configuration and state afterwards."""
+
+    def streams() -> object:
+        copy = MemoryDisk()
+        with _opened(tmp_path, samples.keys_of(kind)) as disk:
+            for name in disk.list(""):
+                copy.append(name, disk.read(name))
+        listed = samples.api(samples.lone(copy, kind), "STREAM.LIST")["streams"]
+        assert len(listed) > 5
+        return listed
+
+    with ZipFile(_SAMPLES / kind / "n1.zip") as sample:
+        sample.extractall(tmp_path / "jetstream")
+    before = streams()
+    _visit(tmp_path)
+    assert streams() == before
+    assert "it was rebuilt from the files of" in (tmp_path / "log").read_text()
+
+
+@pytest.mark.req("CFG-JS-011")
+def test_a_rebuilt_stream_can_be_updated(tmp_path: Path) -> None:
+    """The rebuilt metadata has the stream's latest revision, so the next update takes effect."""
+    _with_streams(tmp_path, "S")
+    for limit in (1, 2, 3):
+        with _opened(tmp_path) as disk:
+            updated = _request(VirtualServer(disk=disk), b"$JS.API.STREAM.UPDATE.S", {"name": "S", "max_msgs": limit})
+            assert updated["config"]["max_msgs"] == limit
+        _visit(tmp_path)
+
+
+@pytest.mark.req("CFG-JS-011")
+@pytest.mark.parametrize(
+    ("damage", "accounts", "reason"),
+    [
+        ("account", (), "no configured accounts match"),
+        ("account", ("a b", "a/b"), "several configured accounts match"),
+        ("key", (), "a key that is not configured"),
+        ("content", (), "its configuration is damaged"),
+        ("twin", (), "a stream of the same name"),
+    ],
+)
+def test_an_unidentified_stream_stops_the_start(
+    tmp_path: Path, damage: str, accounts: tuple[str, ...], reason: str
+) -> None:
+    """If one stream cannot be recovered, the server refuses to start, changes no file and releases the store."""
+    _with_streams(tmp_path, "GOOD", "BAD")
+    _visit(tmp_path)
+    [bad] = (tmp_path / "jetstream/streams/$G").glob("BAD-*")
+    [segment] = bad.iterdir()
+    if damage == "account":
+        (bad.parents[1] / "a_b").mkdir()
+        bad.rename(bad.parents[1] / "a_b" / bad.name)
+    elif damage == "key":
+        bad.rename(f"{bad}~aes-0123")
+    elif damage == "content":
+        segment.write_bytes(segment.read_bytes().replace(b"BAD", b"MAD"))
+    else:
+        (bad.parent / "BAD-00000000").mkdir()
+        (bad.parent / "BAD-00000000" / segment.name).write_bytes(segment.read_bytes())
+    before = _files(tmp_path)
+    for _ in range(2):
+        with pytest.raises(StartError, match=reason), _opened(tmp_path, accounts=accounts):
+            pass
+    assert _files(tmp_path) == before
