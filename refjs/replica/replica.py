@@ -255,11 +255,13 @@ class Replica:
                     self.terminated.append((consumer.name, delivery if consumer.wants(message.subject) else None))
 
     def _notify_marked(self, markers: list[Stored]) -> None:
-        """Notify the consumers of new delete markers, except for markers that have already been removed."""
+        """Notify the consumers of new delete markers, including those that a limit has already removed.
+
+        ``_notify_removed`` reports the removal of such a marker, so the consumers must count it first.
+        """
         for marker in [stored.message for stored in markers]:
-            if self.stream.store.get(marker.seq) is marker:
-                for consumer in self.interested(marker.subject):
-                    consumer.stored(marker)
+            for consumer in self.interested(marker.subject):
+                consumer.stored(marker)
 
     def _empty(self, entry: Purge) -> Outcome:
         """Purge all messages. To keep this fast, consumers are notified only of their unacknowledged messages."""
@@ -298,9 +300,9 @@ class Replica:
         outcome = self.stream.apply(entry)
         if to_remove is not None and isinstance(outcome, Removed):
             self.erased.append(to_remove)
-        self._notify_removed()
         if isinstance(outcome, Removed):
             self._notify_marked(outcome.markers)
+        self._notify_removed()
         return outcome
 
     def _begin_as(self, config: StreamConfig) -> None:
@@ -353,6 +355,8 @@ class Replica:
     def _configure(self, entry: Configure) -> Outcome:
         before = self.stream.config.retention
         outcome = self.stream.apply(entry)
+        if isinstance(outcome, Removed):
+            self._notify_marked(outcome.markers)
         retention.changed(self.stream, before, self.interested, has_consumers=bool(self.consumers))
         self._notify_removed()
         return outcome

@@ -392,7 +392,7 @@ class Stream:
             assert first is not None
             self._remove(first)
 
-    def _expire(self, timestamp: Nanos) -> Outcome:
+    def _expire(self, timestamp: Nanos) -> Removed:
         self.timestamp = max(self.timestamp, timestamp)
         self.window.forget(timestamp)
         count, message = 0, self.expiry.next_too_old(timestamp, self.config.max_age)
@@ -532,21 +532,24 @@ class Stream:
         self.window.window = self.config.duplicate_window
         if self.config.allow_msg_ttl:
             self.expiry.allow()
+        markers: list[Stored] = []
         for limit in ENFORCEMENT_ORDER:
             if is_enforced(limit, old, self.config):
-                self._enforce(limit, entry.timestamp)
-        return Removed(before - len(self.store))
+                markers += self._enforce(limit, entry.timestamp)
+        return Removed(before - len(self.store), markers)
 
-    def _enforce(self, limit: Limit, timestamp: Nanos) -> None:
+    def _enforce(self, limit: Limit, timestamp: Nanos) -> list[Stored]:
+        """Remove the messages that exceed one limit, and return the delete markers that replace them."""
         match limit:
             case Limit.SIZE:
                 self._enforce_stream_limits()
             case Limit.PER_SUBJECT:
                 self._enforce_subject_limits()
             case Limit.AGE:
-                self._expire(timestamp)
+                return self._expire(timestamp).markers
             case _:
                 assert_never(limit)
+        return []
 
     def remove(self, seq: Seq) -> None:
         """Remove the message at ``seq`` if it exists, for example after its last acknowledgement (STR-RET)."""

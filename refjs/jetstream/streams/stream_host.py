@@ -569,6 +569,8 @@ class StreamHost(SweptStream):
                 self._notify_consumers(entry)
             case Configure() | Adopt() | RestorePart() | PassOver():
                 self._notify_consumers(entry)
+                if isinstance(outcome, Removed):
+                    self._marked(outcome.markers)
             case _:
                 assert_never(entry)
 
