@@ -6,10 +6,12 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Final, TypeAlias
 
 from sim.checkers.api_responses import answered_as_written, answered_once
+from sim.checkers.availability import majority_serves
 from sim.checkers.client_guarantees import ack_wait_respected, configs_converge, delivered_in_time
 from sim.checkers.consumer_acks import at_least_once, double_acks_final, floors_monotone
 from sim.checkers.consumer_limits import bounds_kept, silent_while_paused
 from sim.checkers.consumer_state import deliveries_accounted_for
+from sim.checkers.copies import copied
 from sim.checkers.delivery_order import counted_exactly, exact_order, in_stream_order, start_as_asked
 from sim.checkers.evidence import Bounds, Evidence, collect
 from sim.checkers.leadership import answered_after_heal, elections_end, leader_in_time, one_leader_a_term
@@ -17,7 +19,6 @@ from sim.checkers.lost_messages import (
     caught_up,
     consumers_within_streams,
     converged,
-    copied,
     no_phantoms,
     nothing_lost,
     recovered,
@@ -104,6 +105,7 @@ PROPERTY_IDS: Final[Mapping[str, Checker]] = {
     "L3": answered_after_heal,
     "L4": elections_end,
     "L5": recovered,
+    "L6": majority_serves,
 }
 """Maps each property ID to its checker, in the order in which reports list the properties."""
 

@@ -6,6 +6,7 @@ Records that only one or two checkers need are stored in time order in ``Evidenc
 
 from __future__ import annotations
 
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final, TypeVar, final
 
@@ -42,6 +43,7 @@ from sim.histories.records import (
 )
 from sim.histories.records import Ended as EndedRecord
 from sim.histories.records import Quieted as QuietedRecord
+from sim.plans.plan import BadPlanError, Plan, plan_of
 from sim.world.world import NEVER
 
 CREATIONS: Final = (Action.CREATE_STREAM, Action.CREATE_CONSUMER)
@@ -204,6 +206,8 @@ class Evidence:
     quiet_at: Nanos | None = None
     ended_at: Nanos = 0
     bounds: Bounds = field(default_factory=Bounds)
+    plan: Plan | None = None
+    """The plan of a simulated run, or None if the history has no plan that this version can read."""
 
     def of(self, kind: type[R]) -> list[R]:
         """Return the records of the given type from ``others``, in time order."""
@@ -289,6 +293,8 @@ def collect(history: History, bounds: Bounds | None = None, *, without_deleted: 
     consumers, because a new stream or consumer can reuse the same name and sequence numbers.
     """
     evidence = Evidence(bounds=bounds or Bounds())
+    with suppress(BadPlanError):
+        evidence.plan = plan_of(history)
     running: dict[int, Publish | Read | Request] = {}
     for record in history.records:
         if isinstance(record, Invoked):

@@ -13,6 +13,7 @@ from typing import Final, TypeAlias, final
 from refjs.subject.grammar import matches
 from refjs.types.units import Nanos, Seq
 from sim.checkers.evidence import Evidence, Publish
+from sim.checkers.origins import taken_by_copies
 from sim.histories.records import Action, ConsumerTerms, Observed, Outcome, Requested, StreamTerms
 from sim.world.world import NEVER
 
@@ -63,6 +64,7 @@ class Removals:
     __slots__ = (
         "_age_ns",
         "_by_subject",
+        "_copied",
         "_deleted",
         "_held",
         "_kept_from",
@@ -71,6 +73,7 @@ class Removals:
         "_purges",
         "any",
         "any_or_used",
+        "by_request_or_limit",
         "per_subject",
         "terms",
     )
@@ -101,8 +104,11 @@ class Removals:
         """The lowest per-subject message limit that the stream ever had, or 0 if it had none."""
         self._by_subject = _by_subject(publishes) if self.per_subject else {}
         self._age_ns = _shortest(ever, evidence)
-        self.any = bool(asked) or any(map(_is_limited, ever))
+        self.by_request_or_limit = bool(asked) or any(map(_is_limited, ever))
         """Whether a request or a limit may have removed any message."""
+        self._copied = taken_by_copies(evidence, stream) if self.terms.retention == "workqueue" else set()
+        self.any = self.by_request_or_limit or bool(self._copied)
+        """Whether a request, a limit or the ack of a work queue's copy may have removed any message."""
         self.any_or_used = self.any or self.terms.retention != "limits"
         """Whether a request, a limit or a consumer's ack may have removed any message."""
         self._held = {seq for node in nodes for seq, _ in node.messages} if self.any_or_used else None
@@ -116,12 +122,12 @@ class Removals:
         return self._held is None or seq in self._held
 
     def asked_for(self, publish: Publish) -> bool:
-        """Return whether a delete or purge may have removed the message.
+        """Return whether a delete, a purge or the ack of a work queue's copy may have removed the message.
 
         A publish that was acknowledged as a duplicate refers to an older message, which any earlier delete or purge may
         have removed.
         """
-        if self.any and publish.duplicate and publish.attempts == 1:
+        if publish.value in self._copied or (self.by_request_or_limit and publish.duplicate and publish.attempts == 1):
             return True
         if publish.seq in self._deleted or publish.seq < self._kept_from or publish.invoked < self._purged_before:
             return True

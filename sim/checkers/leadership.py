@@ -8,10 +8,11 @@ from itertools import pairwise
 from typing import Final
 
 from refjs.cluster.logs import META
-from refjs.types.units import Nanos
+from refjs.types.units import MILLISECOND, Nanos
 from sim.checkers.evidence import Evidence, Publish, pull_request
 from sim.checkers.verdict import Finding, Kind, Verdict, conclude, seconds, violation
 from sim.histories.records import CONNECTION_BROKE, Action, Elected, Mark, Marked, Outcome, Pulled, PullEnded
+from sim.plans.actions import Backup, Converse, Meddle, Play
 from sim.wording import counted
 from sim.world.world import NEVER
 
@@ -46,12 +47,13 @@ def leader_in_time(evidence: Evidence) -> Verdict:
     """L1: check that each Raft group that ever had a leader has a leader again in time after faults are healed.
 
     The time limit for electing a stream leader starts only when the metadata group has a leader. The checker skips a
-    Raft group whose election deadline falls after the end of the run.
+    Raft group whose election deadline falls after the end of the run, or while a client is changing the group.
     """
     has_led = any(mark.mark is Mark.LED for mark in evidence.marks)
     if evidence.quiet_at is None:
         return conclude("L1", L1, [], examined=0, note="the run has no fault-free final phase")
-    if not has_led and any(p.outcome is Outcome.OK for publishes in evidence.publishes.values() for p in publishes):
+    has_served = any(p.outcome is Outcome.OK for publishes in evidence.publishes.values() for p in publishes)
+    if not has_led and (has_served or len(evidence.servers) == 1):
         return conclude("L1", L1, [], examined=0, note="leadership changes were not recorded")
     if evidence.ended_at < evidence.quiet_at + evidence.bounds.leader_ns:
         return conclude(
@@ -65,7 +67,8 @@ def leader_in_time(evidence: Evidence) -> Verdict:
     groups = _needed(evidence)
     for group in groups:
         limit = leader_due(evidence, group)
-        if limit <= evidence.ended_at and not _leaders_at(evidence.marks, limit).get(group):
+        is_due = limit <= evidence.ended_at and not _is_disturbed(evidence, group, limit)
+        if is_due and not _leaders_at(evidence.marks, limit).get(group):
             findings.append(_leaderless(evidence, limit, f"{group} had no leader"))
     return conclude("L1", L1, findings, examined=len(groups), kind=Kind.LIVENESS)
 
@@ -76,17 +79,53 @@ def _leaderless(evidence: Evidence, at: Nanos, actual: str) -> Finding:
 
 
 def _needed(evidence: Evidence) -> list[str]:
-    """Return the groups that had a leader, except the groups of streams that were later deleted."""
+    """Return the groups that had a leader, except those of streams that were deleted or were created late."""
     first: dict[str, Nanos] = {}
     for mark in evidence.marks:
         if mark.mark is Mark.LED:
             first.setdefault(mark.group, mark.at)
     deletions = evidence.asked(Action.DELETE_STREAM)
+    early = [each for each in evidence.asked(Action.CREATE_STREAM) if each.completed <= (evidence.quiet_at or 0)]
     return sorted(
         group
         for group, led in first.items()
         if not any(f"/{each.record.target}-" in group and each.completed > led for each in deletions)
+        if "/" not in group or led <= leader_due(evidence, group) or any(f"/{e.record.target}-" in group for e in early)
     )
+
+
+def _is_disturbed(evidence: Evidence, group: str, when: Nanos) -> bool:
+    """Return whether a client may have caused a group to lack or change its leader at ``when``, after the faults.
+
+    Vectors, scripts and backups create and delete streams, restart servers and ask leaders to step down. A stream that
+    is created, scaled or moved elects a leader, and a server that leaves a group or the cluster hands over first.
+    """
+    slack, quiet_at = evidence.bounds.leader_ns, evidence.quiet_at or 0
+    actions = () if evidence.plan is None else evidence.plan.clients or ()
+    starts = [each.at_ms * MILLISECOND for each in actions if isinstance(each, Converse | Play | Backup)]
+    starts += [each.try_ms * MILLISECOND for each in actions if isinstance(each, Meddle)]
+    if any(start <= when for start in starts if start >= quiet_at) or (starts and _is_unplanned(evidence, group)):
+        return True
+    requests = evidence.asked(Action.CREATE_STREAM, Action.REMOVE_PEER, Action.MOVE, Action.CANCEL_MOVE)
+    requests += [each for each in evidence.asked(Action.UPDATE_STREAM) if is_moved(evidence, each.record.target)]
+    spans = [(each.invoked, each.completed) for each in requests if f"/{each.record.target}-" in group]
+    spans += [
+        (mark.at - slack, mark.at)
+        for mark in evidence.marks
+        if mark.mark in (Mark.JOINED, Mark.REMOVED) or (mark.mark is Mark.LEFT and mark.group == group)
+    ]
+    return any(since <= when <= until + slack and until > quiet_at for since, until in spans)
+
+
+def _is_unplanned(evidence: Evidence, group: str) -> bool:
+    """Return whether a group belongs to a stream that a vector, a script or a backup created."""
+    created = evidence.asked(Action.CREATE_STREAM)
+    return group != META and not any(f"/{each.record.target}-" in group for each in created)
+
+
+def is_moved(evidence: Evidence, stream: str) -> bool:
+    """Return whether a client asked to change a stream's replica count or placement."""
+    return len({(terms.num_replicas, terms.tags) for terms in evidence.all_terms(stream)}) > 1
 
 
 def answered_after_heal(evidence: Evidence) -> Verdict:
@@ -99,7 +138,7 @@ def answered_after_heal(evidence: Evidence) -> Verdict:
     if evidence.quiet_at is None:
         return conclude("L3", L3, [], examined=0, note="the run has no fault-free final phase")
     since = leader_due(evidence)
-    there = [each for each in evidence.publishes if not evidence.may_be_gone(each) and not _may_refuse(evidence, each)]
+    there = [each for each in evidence.publishes if not evidence.may_be_gone(each) and not may_refuse(evidence, each)]
     asked = [publish for stream in there for publish in evidence.publishes[stream]]
     late = [publish for publish in asked if publish.invoked >= since and not _met_an_end(evidence, publish)]
     waiting = _still_waiting(evidence, asked, since) + _given_up(evidence, asked, since)
@@ -199,7 +238,7 @@ def _silent(evidence: Evidence, since: Nanos) -> list[Finding]:
     return findings
 
 
-def _may_refuse(evidence: Evidence, stream: str) -> bool:
+def may_refuse(evidence: Evidence, stream: str) -> bool:
     """Return whether a stream ever had a limit with the discard policy ``new``."""
     limited = [terms for terms in evidence.all_terms(stream) if terms.max_msgs > 0 or terms.max_bytes > 0]
     return any(terms.discard == "new" for terms in limited)
@@ -231,12 +270,15 @@ def _is_answered(publish: Publish) -> bool:
 
 
 def elections_end(evidence: Evidence) -> Verdict:
-    """L4: check that leadership does not change after the deadline for electing leaders."""
+    """L4: check that leadership does not change after the deadline for electing leaders, unless a client causes it."""
     if evidence.quiet_at is None:
         return conclude("L4", L4, [], examined=0, note="the run has no fault-free final phase")
     after = [mark for mark in evidence.marks if mark.mark is Mark.LED and mark.at >= evidence.quiet_at]
+    first = {mark.group: mark for mark in reversed(evidence.marks) if mark.mark is Mark.LED}
+    needed = _needed(evidence)
+    after = [mark for mark in after if mark is not first[mark.group] or mark.group in needed]
     due = {mark.group: leader_due(evidence, mark.group) for mark in after}
-    late = [mark for mark in after if mark.at >= due[mark.group]]
+    late = [mark for mark in after if mark.at >= due[mark.group] and not _is_disturbed(evidence, mark.group, mark.at)]
     findings = [
         violation(
             m.at,

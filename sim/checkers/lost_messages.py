@@ -1,4 +1,4 @@
-"""Checkers for the final state: P3 (losses), P4 (phantoms), P12 (mirrors), and R11, R12, L2 and L5 (convergence).
+"""Checkers for the final state: P3 (losses), P4 (phantoms), and R11, R12, L2 and L5 (convergence).
 
 Lost messages are classified separately for each publishing client, as in Jepsen. Lost messages form a *prefix* if they
 precede all of the client's surviving messages, and a *postfix* if they follow all of the surviving messages. Messages
@@ -16,9 +16,11 @@ from refjs.types.units import Seq
 from sim.checkers.evidence import Evidence, Publish
 from sim.checkers.expectations import Removals, Test
 from sim.checkers.leadership import had_time_to_recover
+from sim.checkers.origins import origins
 from sim.checkers.uptimes import up_at_the_end
 from sim.checkers.verdict import Finding, Kind, Verdict, conclude, seconds, violation
 from sim.histories.records import Action, Listed, Mark, Marked, Observed, Outcome, Position, VectorPlayed
+from sim.plans.actions import Backup, Converse, Play, Send, Vary
 from sim.wording import counted
 
 _DIGEST_SHOWN: Final = 16
@@ -26,7 +28,6 @@ ELSEWHERE: Final = "it was published to"
 """The phrase that a P4 violation contains if the stored message belongs to another stream."""
 P3: Final = "no acknowledged publish is lost or altered, on any server"
 P4: Final = "every stored message was published by a client and was not rejected"
-P12: Final = "a mirror or sourcing stream has each message of its origin exactly once, in order"
 R11: Final = "replicas at the same log position have the same state digest"
 R12: Final = "no consumer refers to a sequence beyond its stream's last sequence"
 L2: Final = "every live replica has caught up by the end of the run"
@@ -79,9 +80,10 @@ def no_phantoms(evidence: Evidence) -> Verdict:
     examined = 0
     recovered: set[str] = set()
     reported = evidence.publishes.keys() | {request.record.target for request in evidence.asked(Action.CREATE_STREAM)}
-    has_conversations = bool(evidence.of(VectorPlayed))
+    has_conversations = bool(evidence.of(VectorPlayed)) or _has_own_streams(evidence)
+    copies = {origin.copy for origin in origins(evidence)}
     for stream, nodes in evidence.observed.items():
-        if stream in evidence.copies or (has_conversations and stream not in reported):
+        if stream in copies or (has_conversations and stream not in reported):
             continue  # P12 compares mirrors and sourcing streams with their origins.
         publishes = evidence.publishes.get(stream, [])
         attempted = {p.value for p in publishes if p.outcome is not Outcome.FAIL}
@@ -97,6 +99,12 @@ def no_phantoms(evidence: Evidence) -> Verdict:
             if len(held) < len(node.messages):
                 findings += _held_too_often(node, publishes, evidence.sent_one_way(stream))
     return conclude("P4", P4, findings, examined=examined, note=_describe_unacked(recovered))
+
+
+def _has_own_streams(evidence: Evidence) -> bool:
+    """Return whether the plan has a client that publishes to streams of its own without recording the messages."""
+    actions = () if evidence.plan is None else evidence.plan.clients or ()
+    return any(isinstance(action, Backup | Converse | Play | Send | Vary) for action in actions)
 
 
 def _phantom(evidence: Evidence, node: Observed, seq: Seq, value: str) -> Finding:
@@ -145,35 +153,6 @@ def _sent(publishes: list[Publish]) -> Counter[str]:
         if publish.outcome is Outcome.UNKNOWN:
             del sent[publish.value]
     return sent
-
-
-def copied(evidence: Evidence) -> Verdict:
-    """P12: check that every replica of a mirror or sourcing stream matches its origin at the end of the run."""
-    findings: list[Finding] = []
-    examined = 0
-    for name, copy in evidence.copies.items():
-        origins = evidence.observed.get(copy.origin, [])
-        if not origins:
-            request, expected = f"final read of {copy.origin}", f"the origin of {name} to exist"
-            findings.append(violation(evidence.ended_at, request, expected=expected, actual="no server held it"))
-            continue
-        origin = max(origins, key=lambda node: node.last_seq)
-        for node in evidence.observed.get(name, []):
-            examined += len(node.messages)
-            found = _copied_otherwise(node, origin, is_mirror=copy.is_mirror)
-            expected = f"the messages of {copy.origin}"
-            findings += [violation(node.at, _contents(node), expected=expected, actual=f"it {found}")] if found else []
-    return conclude("P12", P12, findings, examined=examined, kind=Kind.SAFETY)
-
-
-def _copied_otherwise(copy: Observed, origin: Observed, *, is_mirror: bool) -> str:
-    """Describe the first difference between a mirror or sourcing stream and its origin, or return an empty string."""
-    for (seq, mine), (origin_seq, theirs) in zip(copy.messages, origin.messages, strict=False):
-        if mine != theirs or (is_mirror and seq != origin_seq):
-            return f"has {mine} at sequence {seq}, but {origin.stream} has {theirs} at sequence {origin_seq}"
-    if len(copy.messages) != len(origin.messages):
-        return f"has {counted(len(copy.messages), 'message')}, but {origin.stream} has {len(origin.messages)}"
-    return ""
 
 
 def converged(evidence: Evidence) -> Verdict:

@@ -9,6 +9,7 @@ from refjs.types.units import Nanos, Seq
 from sim.checkers.consumer_acks import first_answers
 from sim.checkers.evidence import Evidence, Publish
 from sim.checkers.expectations import Interest, Removals
+from sim.checkers.origins import caught_up_until, held_by, origins
 from sim.checkers.verdict import Finding, Kind, Verdict, conclude, seconds, violation
 from sim.histories.records import Acked, Action, Outcome
 from sim.world.world import NEVER
@@ -19,7 +20,11 @@ W3: Final = "a message is removed from every replica after its last required ack
 
 
 def queue_keeps(evidence: Evidence) -> Verdict:
-    """W1: check that a work queue keeps every unacknowledged message and gives each message to only one consumer."""
+    """W1: check that a work queue keeps every unacknowledged message and gives each message to only one consumer.
+
+    A mirror or source acknowledges a message after it has stored the message, so a message that a copy holds may be
+    gone from the work queue.
+    """
     findings, examined = _gone_too_early(evidence, "workqueue")
     queues = {stream for stream in evidence.publishes if _retention(evidence, stream) == "workqueue"}
     owner: dict[tuple[str, Seq], Acked] = {}
@@ -60,11 +65,13 @@ def _unwanted(evidence: Evidence) -> list[Finding]:
             if request.record.target.partition("/")[0] == stream
         }
         interests = [(Interest(evidence, name), since) for name, since in created.items()]
+        copies = [origin for origin in origins(evidence) if origin.name == stream]
         unwanted = {
             publish.value: publish
             for publish in publishes
             if publish.outcome is Outcome.OK and not publish.duplicate
             if not any(since <= publish.completed and interest.matches(publish) for interest, since in interests)
+            if not any(origin.may_select(0, publish.subject) for origin in copies)
         }
         findings += [
             violation(
@@ -105,16 +112,33 @@ def no_ghosts(evidence: Evidence) -> Verdict:
             # With ack policy ``all``, a message that reached ``max_deliver`` stays despite later acks (CON-ACK-016).
             continue
         known = {publish.seq: publish for publish in publishes if publish.outcome is Outcome.OK}
+        copied, awaited = _acked_by_copies(evidence, stream, known)
         for node in evidence.observed.get(stream, []):
             examined += len(known)
             for seq, value in node.messages:
                 publish = known.get(seq)
                 wanted = {each.name for each, _ in interests if publish is not None and each.covers(publish)}
-                if wanted and all(seq in acked.get(name, {}) for name in wanted | given.get((stream, seq), set())):
+                is_done = (wanted or seq in copied) and seq not in awaited
+                if is_done and all(seq in acked.get(name, {}) for name in wanted | given.get((stream, seq), set())):
                     expected = f"its removal from {stream} because every consumer acknowledged it"
                     actual = f"{node.server} still held {value}"
                     findings.append(violation(node.at, publish, expected=expected, actual=actual))
     return conclude("W3", W3, findings, examined=examined, kind=Kind.LIVENESS)
+
+
+def _acked_by_copies(evidence: Evidence, stream: str, known: dict[Seq, Publish]) -> tuple[set[Seq], set[Seq]]:
+    """Return the sequences that a copy must have acknowledged, and those that a copy may still need."""
+    until = caught_up_until(evidence)
+    acked_by = -1 if until is None else until - 2 * evidence.bounds.clock_ns  # A copy acknowledges once a second.
+    copied, awaited = set[Seq](), set[Seq]()
+    for origin in origins(evidence):
+        held = held_by(evidence, origin.copy) if origin.name == stream else None
+        for seq, publish in known.items() if held is not None else ():
+            if origin.selects(seq, publish.subject) and publish.value in (held or ()) and publish.completed <= acked_by:
+                copied.add(seq)
+            elif origin.may_select(seq, publish.subject):
+                awaited.add(seq)
+    return copied, awaited
 
 
 def _gone_too_early(evidence: Evidence, retention: str) -> tuple[list[Finding], int]:

@@ -61,7 +61,10 @@ class BackupClient:
         self._ended = False
 
     def start(self) -> None:
-        """Take a backup, restore it, and record whether the restored stream matches the original."""
+        """Take a backup, restore it, and record whether the restored stream matches the original.
+
+        Nothing is recorded if the run ends first.
+        """
         since, expected, actual = self._app.world.now, "", ""
         self._session.open()
         self._app.world.wait(since + _TIMEOUT_NS, lambda: self._session.usable)
@@ -70,7 +73,9 @@ class BackupClient:
         except UnexpectedResponseError as error:
             expected, actual = error.args
         except RunOverError:
-            expected, actual = "a completed backup and restore", "the run ended first"
+            # Every request has its own timeout, so the servers have answered in time until the end of the run.
+            self._session.crash()
+            return
         self._session.crash()
         name, position = f"backup of {self._action.stream}", "restore" if expected else ""
         said = sha256(b"".join(self._chunks)).hexdigest()[:16]
@@ -83,7 +88,8 @@ class BackupClient:
         size = {"chunk_size": _CHUNK, "window_size": 2 * _CHUNK}  # forces the server to wait for acks
         asked: Object = {"deliver_subject": inbox, "no_consumers": not self._action.consumers, **size}
         reported = self._requester.granted(f"STREAM.SNAPSHOT.{self._action.stream}", _Response, asked)
-        self._app.world.wait(self._app.world.now + _TIMEOUT_NS, lambda: self._ended)
+        if not self._app.world.wait(self._app.world.now + _TIMEOUT_NS, lambda: self._ended):
+            raise RunOverError
         if not self._ended:
             raise UnexpectedResponseError("a complete backup", f"only {len(self._chunks)} chunks")
         return reported

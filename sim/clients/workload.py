@@ -25,6 +25,7 @@ from sim.clients.inspector import Inspector
 from sim.clients.ordered_consumer import OrderedConsumer
 from sim.clients.puller import Turn
 from sim.clients.sender import Sender
+from sim.clients.varied_stream import VariedStream
 from sim.clients.writers import Burster, KeyWriter
 from sim.plans.actions import (
     ADMINISTRATOR,
@@ -59,6 +60,7 @@ from sim.plans.actions import (
     Step,
     Update,
     UpdateConsumer,
+    Vary,
     Work,
     clients_of,
 )
@@ -68,7 +70,9 @@ if TYPE_CHECKING:
     from sim.clients.script_player import ScriptPlayer
     from sim.clients.vector_client import VectorClient
 
-Client: TypeAlias = Publisher | KeyWriter | Burster | Sender | Worker | Handler | OrderedConsumer | Inspector
+Client: TypeAlias = (
+    Publisher | KeyWriter | Burster | Sender | VariedStream | Worker | Handler | OrderedConsumer | Inspector
+)
 
 
 def _nothing() -> None:
@@ -191,6 +195,8 @@ class Workload:
                 return Burster(self._app, action, number)
             case Send():
                 return Sender(self._app, action, number)
+            case Vary():
+                return VariedStream(self._app, action, number)
             case Pull():
                 return Worker(self._app, action, number, self._turn(action))
             case Work():
@@ -291,7 +297,7 @@ class Workload:
 def _check_streams(actions: tuple[Action, ...]) -> None:
     """Raise ``BadPlanError`` if a client uses a stream that none of the ``actions`` creates."""
     created = {action.stream for action in actions if isinstance(action, AddStream)}
-    created |= {action.stream for action in actions if isinstance(action, Send)}
+    created |= {action.stream for action in actions if isinstance(action, Send | Vary)}
     created |= {action.request.removeprefix("STREAM.CREATE.") for action in actions if isinstance(action, Ask)}
     for action in actions:
         if isinstance(action, Serving) and action.stream not in created:

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, final
 
@@ -18,6 +18,7 @@ from refjs.cluster.logs import META
 from refjs.raft.messages import Entry, EntryKind
 from refjs.replica.entries import ForConsumer, GroupCodec, Publishes
 from refjs.replica.metadata_entries import MetadataCodec
+from refjs.types.units import MILLISECOND, Nanos
 from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.histories.history import History
 from sim.histories.records import (
@@ -35,7 +36,7 @@ from sim.histories.records import (
     StreamTerms,
     Summed,
 )
-from sim.plans.actions import Action
+from sim.plans.actions import Action, AddConsumer, AddStream, Send, Vary
 from sim.scenarios.scenario import Cluster, Deploy
 from sim.world.network import Network
 from sim.world.setup import Setup
@@ -44,6 +45,9 @@ from sim.world.world import World
 _SIGNIFICANT: Final = frozenset({Mark.LED, Mark.STARTED, Mark.KILLED, Mark.POWER_FAILED, Mark.WIPED, Mark.LEFT})
 _NUMBERS: Final = re.compile(r"[\d.:]+|'[^']*'")
 _EVERY_GROUP: Final = ""
+_COINCIDES_NS: Final[Nanos] = 10 * MILLISECOND
+"""The time after a commit within which an event is likely to find the entry unapplied or unsynced on some server."""
+_NAMES: Final = frozenset({"name", "durable_name", "Nats-Expected-Stream"})
 
 
 @final
@@ -55,6 +59,12 @@ class Features:
     """Counts how often one event followed another, for each kind of Raft group."""
     _before: dict[str, tuple[str, str]] = field(default_factory=dict)
     """The last two distinct events of each Raft group."""
+    _events: dict[str, set[str]] = field(default_factory=dict)
+    """The kinds of event that each Raft group went through, other than its first election and ordinary entries."""
+    _committed: dict[str, tuple[Nanos, str]] = field(default_factory=dict)
+    """The time and the kind of each Raft group's last committed entry."""
+    _coincidences: set[str] = field(default_factory=set)
+    _actions: tuple[Action, ...] = ()
     _terms: dict[str, StreamTerms] = field(default_factory=dict)
     _history: History | None = None
     _read: int = 0
@@ -67,7 +77,7 @@ class Features:
             world: World, network: Network, history: History, setup: Setup, actions: tuple[Action, ...]
         ) -> Cluster:
             cluster = deploy(world, network, history, setup, actions)
-            self._history = history
+            self._history, self._actions = history, actions
             if isinstance(cluster, JetStreamCluster):
                 cluster.observer.on_commit.append(self._commit)
             return cluster
@@ -82,34 +92,49 @@ class Features:
             for (kind, before, then), times in self._pairs.items()
             if before
         }
-        return frozenset(transitions | set(self._client_features(history)))
+        return frozenset({*transitions, *self._client_features(history), *self._coincidences, *self._option_features()})
 
     def _commit(self, group: str, entries: Sequence[Entry]) -> None:
         """Record a group's committed entries, after processing the history records that preceded them."""
         assert self._history is not None
         self._catch_up(self._history.records)
         for entry in entries:
-            self._follow(group, self._name(group, entry))
+            name = self._name(group, entry)
+            self._follow(group, name)
+            self._committed[group] = self._history.now, name
 
     def _catch_up(self, records: Sequence[Record]) -> None:
         """Process the history records that were added since the last call."""
         for record in records[self._read :]:
             match record:
                 case Marked() if record.mark in _SIGNIFICANT:
-                    self._record_event(record.group, str(record.mark))
+                    self._record_event(record.group, str(record.mark), record.at)
                 case CutBack():
-                    self._record_event(record.group, "cut back")
+                    self._record_event(record.group, "cut back", record.at)
                 case Summed(snapshot=True):
-                    self._record_event(record.group, "restored")
+                    self._record_event(record.group, "restored", record.at)
                 case Requested(stream=StreamTerms() as terms):
                     self._terms[record.target] = terms
                 case _:
                     pass
         self._read = len(records)
 
-    def _record_event(self, group: str, what: str) -> None:
+    def _record_event(self, group: str, what: str, when: Nanos) -> None:
+        if what != Mark.LED or group in self._before:
+            self._events.setdefault(group, set()).add(what)
         for each in [group] if group else list(self._before):
             self._follow(each, what)
+            at, entry = self._committed.get(each, (0, ""))
+            if entry and when - at < _COINCIDES_NS:
+                self._coincidences.add(f"{what} just after {entry}")
+
+    def _option_features(self) -> Iterator[str]:
+        """Yield a feature for each pair of an option that a stream used and an event that the stream went through."""
+        for action in self._actions:
+            if isinstance(action, AddStream | AddConsumer | Send | Vary):
+                groups = [group for group in self._events if group == _EVERY_GROUP or f"/{action.stream}-" in group]
+                events = {event for group in groups for event in self._events[group]}
+                yield from (f"{option}, {event}" for option in _options(action) for event in events)
 
     def _follow(self, group: str, what: str) -> None:
         earlier, before = self._before.get(group, ("", ""))
@@ -169,6 +194,20 @@ class Features:
         return (
             f"{terms.retention} {terms.discard} {'+'.join(limits)}: holds{_bucket(sized.messages)}{full}{begun}{gaps}"
         )
+
+
+def _options(action: AddStream | AddConsumer | Send | Vary) -> set[str]:
+    """Return the names of the options and headers that an action uses, with their values if these are text."""
+    settings: list[Mapping[str, object]] = [action.config]
+    if isinstance(action, Vary):
+        settings += [*action.consumers, *action.headers]
+    elif isinstance(action, Send):
+        settings.append(action.headers)
+    return {
+        f"{name} {value}" if isinstance(value, str) and name not in _NAMES and "." not in value else name
+        for each in settings
+        for name, value in each.items()
+    }
 
 
 def _is_set(terms: StreamTerms, name: str) -> bool:

@@ -10,15 +10,16 @@ from msgspec.structs import replace
 
 from refjs.types.rng import Rng
 from sim.faults import Fault
+from sim.former_names import current_name
 from sim.plans.actions import Action, AddConsumer, AddStream, Backup, Burst, Delete, Play
 from sim.plans.plan import BadPlanError, Plan, check
+from sim.scenarios.coincidences import with_coincidence
 from sim.scenarios.field_generator import CannotGenerateError, any_size, one, regenerated
 from sim.scenarios.fuzz import with_scripts
 from sim.scenarios.plan_generator import (
     BEGIN_MS,
     SNAPSHOTS,
     consumer_config,
-    generate,
     is_covered,
     scope_of,
     stream_config,
@@ -33,21 +34,26 @@ from sim.world.setup import Setup
 Mutator: TypeAlias = Callable[[Rng, Plan, Plan], Plan]
 """A function that derives a new plan from an existing plan, optionally combining it with a second plan."""
 FUZZ: Final = "fuzz"
+CONFIGURATIONS: Final = "configurations"
 SHARES: Final = {
-    FUZZ: 8,
-    "fuzz_small": 3,
+    FUZZ: 6,
+    "fuzz_small": 2,
+    CONFIGURATIONS: 28,
+    "configurations_small": 12,
+    "outages": 4,
     "raft_fuzz": 8,
-    "traces": 40,
-    "traces_small": 25,
+    "traces": 20,
+    "traces_small": 12,
     "vectors": 1,
-    "concurrent_admin": 4,
-    "corruption": 2,
-    "corruption_small": 2,
+    "concurrent_admin": 3,
+    "corruption": 1,
+    "corruption_small": 1,
     "replacement": 1,
 }
 """The scenarios to fuzz, each with a weight that determines how often it is chosen.
 
-Scenarios that replay conformance scripts have higher weights, because their runs are twenty times as fast.
+Runs that replay a conformance script are ten times as fast as the others. The scenarios that vary the configuration
+therefore get about three quarters of the CPU time of generated plans.
 """
 _ATTEMPTS: Final = 10
 _SHIFT_MS: Final = 50
@@ -74,6 +80,8 @@ def mutated(rng: Rng, plan: Plan, other: Plan) -> Plan:
         return with_scripts(fresh(rng, [plan.scenario]), (name if rng.below(2) else one(rng, similar_cases(name)),))
     if plan.scenario.startswith(FUZZ):
         return changed(rng, plan, other if other.scenario.startswith(FUZZ) else plan)
+    if plan.scenario.startswith(CONFIGURATIONS):
+        return changed(rng, plan, other, _OF_FAULTS)
     plan = replace(plan, seed=rng.below(1 << 32), came_to=None)
     return replace(plan, faults=tuple(_shifted(rng, fault, plan.heal_ms) for fault in plan.faults))
 
@@ -87,20 +95,21 @@ def _shifted(rng: Rng, fault: Fault, heal_ms: int) -> Fault:
     return replace(fault, at_ms=min(fault.at_ms + any_size(rng, _SHIFT_MS) - 1, heal_ms))
 
 
-def changed(rng: Rng, plan: Plan, other: Plan) -> Plan:
+def changed(rng: Rng, plan: Plan, other: Plan, mutators: Sequence[Mutator] = ()) -> Plan:
     """Apply up to three mutators to ``plan``, or generate a new plan if no attempt produces a valid plan.
 
-    The mutated plan also gets a new seed, so the same faults run with different timing.
+    The mutated plan also gets a new seed, so the same faults run with different timing. By default, any mutator
+    can be chosen.
     """
     for _ in range(_ATTEMPTS):
         new = replace(plan, seed=rng.below(1 << 32))
         for _ in range(rng.between(0, 3)):
-            new = _without_refused(one(rng, _MUTATORS)(rng, new, other))
+            new = _without_refused(one(rng, mutators or _MUTATORS)(rng, new, other))
         with suppress(BadPlanError):
             check(new)
             if is_covered(new):
                 return new
-    return replace(generate(rng), scenario=plan.scenario, seed=rng.below(1 << 32))
+    return fresh(rng, [current_name(plan.scenario or FUZZ)])
 
 
 def _without_refused(plan: Plan) -> Plan:
@@ -120,6 +129,11 @@ def _one_fault_more(rng: Rng, plan: Plan, other: Plan) -> Plan:
 def _one_ambush_more(rng: Rng, plan: Plan, other: Plan) -> Plan:
     del other
     return with_ambush(rng, plan, BEGIN_MS)
+
+
+def _one_coincidence_more(rng: Rng, plan: Plan, other: Plan) -> Plan:
+    del other
+    return with_coincidence(rng, plan)
 
 
 def _one_fault_less(rng: Rng, plan: Plan, other: Plan) -> Plan:
@@ -196,11 +210,23 @@ def _another_setup(rng: Rng, plan: Plan, other: Plan) -> Plan:
     return replace(plan, setup=replace(plan.setup or Setup(), snapshot_entries=one(rng, SNAPSHOTS)))
 
 
+_OF_FAULTS: Final[tuple[Mutator, ...]] = (
+    _one_coincidence_more,
+    _one_coincidence_more,
+    _one_ambush_more,
+    _one_fault_more,
+    _one_fault_less,
+    _another_fault,
+    _another_setup,
+)
+"""The mutators that keep a plan's configurations, so that a rare configuration meets other faults."""
 _MUTATORS: Final[tuple[Mutator, ...]] = (
     _one_fault_more,
     _one_fault_more,
     _one_ambush_more,
     _one_ambush_more,
+    _one_coincidence_more,
+    _one_coincidence_more,
     _one_fault_less,
     _another_fault,
     _another_fault,

@@ -7,6 +7,7 @@ from collections import deque
 from collections.abc import Callable, Generator, Iterator, Sequence
 from dataclasses import replace as replace_record
 from functools import partial
+from heapq import heappop, heappush
 from itertools import islice
 from os import cpu_count
 from time import process_time
@@ -23,11 +24,13 @@ from sim.conformance_pass import the_round
 from sim.exploration.corpus import Corpus
 from sim.exploration.features import Features
 from sim.exploration.mutators import FUZZ, SHARES, fresh, mutated
+from sim.plans.actions import Play
 from sim.plans.plan import Plan, RecordedResult
 from sim.scenarios.field_generator import one
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import Run, collect_garbage, complete, run
 from sim.shrinking import shrink
+from sim.world.setup import Setup
 
 SHRINK_SECONDS: Final = 60.0
 """The CPU time limit for shrinking one plan."""
@@ -36,9 +39,11 @@ _WAYS: Final = 3
 
 The fuzzer can mutate a plan from the seed corpus, mutate a plan that it found earlier, or generate a new plan.
 """
+_SEED_SHARE, _PASS_SHARE, _GENERATED_SHARE = 45, 15, 40
+"""The percentages of a new session's CPU time, until the seed corpus and the conformance pass have run."""
 _AHEAD: Final = 4
 """The number of plans queued for each process."""
-_DETAILS: Final = re.compile(r"\b[a-z]+\d+\S*|[\d.,]+")
+_DETAILS: Final = re.compile(r"\([^)]*\)|\b[a-z]+\d+\S*|[\d.,]+")
 
 
 @final
@@ -70,7 +75,7 @@ class Execution(msgspec.Struct, frozen=True):
     @property
     def signature(self) -> str:
         """A key for deduplicating failures: the text of the first violation with names and numbers removed."""
-        return f"{self.violated[:1]}: {_DETAILS.sub('', self.finding)[:60]}"
+        return f"{self.violated[:1]}: {_DETAILS.sub('', self.finding)[:90]}"
 
 
 def play(plan: Plan) -> Execution:
@@ -97,14 +102,30 @@ def runnable() -> list[str]:
 def plans(rng: Rng, corpus: Corpus, scenarios: Sequence[str], seeds: Sequence[Plan], *, is_new: bool) -> Iterator[Plan]:
     """Yield an endless sequence of plans to run.
 
-    A new fuzzing session starts by running the plans of the seed corpus. After the seed corpus, the session alternates
-    between generated plans and the plans from ``sim.conformance_pass``.
+    A new fuzzing session takes turns between the seed corpus, the plans from ``sim.conformance_pass`` and generated
+    plans, so that even a short session covers all three. The turns follow the plans' estimated CPU time, so the
+    sequence does not depend on the machine's speed.
     """
     known = [plan for plan in seeds if plan.scenario in scenarios]
-    yield from known if is_new else ()
-    conformance_pass = iter(the_round(rng, scenarios) if is_new else ())
+    sources = [(_GENERATED_SHARE, _generated(rng, corpus, scenarios, known))]
+    if is_new:
+        sources = [(_SEED_SHARE, iter(known)), (_PASS_SHARE, _conformance_pass(rng, scenarios)), *sources]
+    turns = [(0.0, number) for number in range(len(sources))]
     while True:
-        yield from islice(conformance_pass, 1)
+        used, number = heappop(turns)
+        share, source = sources[number]
+        for plan in islice(source, 1):
+            yield plan
+            heappush(turns, (used + _estimated_seconds(plan) / share, number))
+
+
+def _conformance_pass(rng: Rng, scenarios: Sequence[str]) -> Iterator[Plan]:
+    yield from the_round(rng, scenarios)
+
+
+def _generated(rng: Rng, corpus: Corpus, scenarios: Sequence[str], known: Sequence[Plan]) -> Iterator[Plan]:
+    """Yield new plans, mutations of the seed corpus, and mutations of the plans that covered rare features."""
+    while True:
         plan = fresh(rng, scenarios)
         like = [each for each in known if each.scenario == plan.scenario]
         way = rng.below(_WAYS)
@@ -113,6 +134,15 @@ def plans(rng: Rng, corpus: Corpus, scenarios: Sequence[str], seeds: Sequence[Pl
         elif way == 1 and plan.scenario in corpus.scenarios:
             plan = mutated(rng, corpus.choose(rng, plan.scenario), corpus.choose(rng, plan.scenario))
         yield plan
+
+
+def _estimated_seconds(plan: Plan) -> float:
+    """Return a rough estimate of the CPU time that a plan needs on the interpreted core."""
+    scripts = [len(action.scripts) for action in plan.clients or () if isinstance(action, Play)]
+    servers = (plan.setup or Setup()).servers
+    if scripts or plan.scenario == "vectors":
+        return 0.02 * servers * (1 + sum(scripts) / 2)
+    return (0.1 if plan.scenario == "raft_fuzz" else 0.25) * servers
 
 
 def explore(

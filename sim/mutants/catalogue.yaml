@@ -907,3 +907,81 @@
   trigger: no_faults
   clients:
   - {do: send, at_ms: 0, client: o1, count: 60, every_ms: 10, text: own, erase_one_in: 5}
+
+- name: a mirror ignores a gap in its deliveries
+  story: Messages that were lost on their way to the mirror are never fetched again.
+  module: refjs.jetstream.streams.sources
+  function: SourceReader._receive
+  sound: delivered.consumer_seq != self._delivery + 1
+  faulty: delivered.consumer_seq != self._delivery + 1 and self.key != MIRROR
+  killed_by: [P12]
+  scenario: configurations
+
+- name: a source acknowledges before it stores
+  story: A work queue removes messages that its copy's leader never commits.
+  module: refjs.jetstream.streams.sources
+  function: SourceReader._control
+  sound: self._confirm_soon()
+  insert: |
+    pairs = [(b"Nats-Last-Consumer", b"%d" % self._delivery), (b"Nats-Last-Stream", b"%d" % self._seq)]
+    confirmation = headers.build(b"", pairs)
+    self._engine.router.post(self._account, flow, b"", len(confirmation), confirmation)
+  killed_by: [W1]
+  scenario: configurations
+
+- name: a restart forgets which messages never expire
+  story: '`max_age` removes a message with `Nats-TTL: never` after a restart.'
+  module: refjs.stream.expiry
+  function: Expiry.read
+  append: self._forever = {}
+  killed_by: [R10]
+  scenario: configurations
+
+- name: a leader without a quorum never steps down
+  story: Followers that still hear the leader elect no other, although they form a majority.
+  module: refjs.raft.leader
+  function: check_quorum
+  sound: heard < state.members.quorum
+  faulty: 'False'
+  killed_by: [L6]
+  scenario: outages
+
+- name: max_age is ten times too long
+  story: Messages stay long after they should have expired.
+  module: refjs.stream.expiry
+  function: Expiry.next_deadline
+  sound: first.ts + max_age
+  faulty: first.ts + 10 * max_age
+  killed_by: [P8]
+  trigger: no_faults
+  clients:
+  - {do: add_stream, at_ms: 0, replicas: 1, config: {max_age: 5000000000}}
+  - {do: publish, at_ms: 0, client: p1, count: 3}
+
+- name: consumer info counts unacknowledged messages as pending
+  story: '`num_pending` includes messages that were already delivered.'
+  module: refjs.jetstream.consumers.consumer_host
+  function: ConsumerHost.info
+  sound: return info
+  insert: info.num_pending += info.num_ack_pending
+  killed_by: [C10]
+  trigger: no_faults
+  clients:
+  - {do: add_stream, at_ms: 0, replicas: 1}
+  - {do: add_consumer, at_ms: 0}
+  - {do: publish, at_ms: 0, client: p1, count: 3}
+  - {do: work, at_ms: 0, client: w1, ignore_one_in: 2}
+  - {do: inspect, at_ms: 0, client: i1}
+
+- name: a consumer deletion is only confirmed
+  story: The server answers the request without proposing the deletion.
+  module: refjs.jetstream.api.consumer_api
+  function: ConsumerApi.delete
+  sound: host.delete(answer)
+  faulty: request.answer(answers.success(request.kind))
+  killed_by: [M6]
+  trigger: no_faults
+  clients:
+  - {do: add_stream, at_ms: 0, replicas: 1}
+  - {do: add_consumer, at_ms: 0}
+  - {do: delete, at_ms: 0, consumer: worker}

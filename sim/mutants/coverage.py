@@ -51,6 +51,8 @@ SCENARIOS: Final = (
     ALL_SCRIPTS,
     "fuzz",
     "fuzz_small",
+    "configurations",
+    "outages",
     "raft_fuzz",
     "concurrent_admin",
     "corruption_small",

@@ -212,6 +212,41 @@ class Send(_Action, tag="send", frozen=True):
 
 
 @final
+class Vary(_Action, tag="vary", frozen=True):
+    """A client creates its own stream and consumers with any configuration, and publishes with any headers.
+
+    The checkers do not predict the responses. They compare each replica with the other replicas, with its snapshots and
+    with its disk.
+    """
+
+    client: Name
+    count: Count
+    every_ms: PositiveMillis = 50
+    stream: Name = "OWN"
+    replicas: Count = 3
+    config: dict[str, object] = {}
+    """Any other stream settings."""
+    consumers: tuple[dict[str, object], ...] = ()
+    """The configuration of each consumer, including its `name`. The client acks, naks and ignores their messages."""
+    headers: tuple[dict[HeaderText, HeaderText], ...] = ()
+    """The headers of the messages, in turn. `{turn}` counts the rounds, and `{last}` is the last confirmed sequence."""
+    requests: tuple[tuple[Token, dict[str, object]], ...] = ()
+    """API requests, as pairs of a subject without `$JS.API.` and a body. Each is sent once, between the messages."""
+    keys: Count = 3
+    """The number of subjects that the client publishes to in turn."""
+    padding: Annotated[int, msgspec.Meta(ge=0, le=100_000)] = 0
+    """The payloads have 0 to 4 times this number of padding bytes."""
+
+    def whole_config(self) -> dict[str, object]:
+        """Return the configuration with which the client creates its stream."""
+        return {
+            "name": self.stream,
+            "subjects": [f"{self.stream.lower()}.>"],
+            "num_replicas": self.replicas,
+        } | self.config
+
+
+@final
 class Follow(_Action, tag="follow", frozen=True):
     """A client reads the whole stream through an ordered consumer until the run ends."""
 
@@ -420,6 +455,7 @@ Action: TypeAlias = (
     | KeyValue
     | Burst
     | Send
+    | Vary
     | Pull
     | Work
     | Follow
@@ -433,7 +469,7 @@ Action: TypeAlias = (
     | CrashService
 )
 
-Serving: TypeAlias = Publish | Contend | KeyValue | Burst | Send | Pull | Work | Follow | Inspect
+Serving: TypeAlias = Publish | Contend | KeyValue | Burst | Send | Vary | Pull | Work | Follow | Inspect
 """The workload actions that a named client performs."""
 Examination: TypeAlias = Converse | Play | Backup | Meddle
 """The actions that test the server step by step. Each of these actions starts after the previous one has finished."""
@@ -538,6 +574,12 @@ def _describe_serving(action: Serving) -> str:
             messages = f"{counted(action.count, 'message')}{' in fast batches' if action.fast else ''}"
             erasing = f", and erases one in {action.erase_one_in}" if action.erase_one_in else ""
             return f"sends {messages} to its own stream {action.stream}{_more(action.config)}{asked}{erasing}"
+        case Vary():
+            names = dict.fromkeys(name for each in action.headers for name in each)
+            asked = f", with the headers {', '.join(names)}" if names else ""
+            more = f"{counted(len(action.consumers), 'consumer')} and {counted(len(action.requests), 'API request')}"
+            messages = counted(action.count, "message")
+            return f"sends {messages} to its own stream {action.stream}{_more(action.config)}{asked}, {more}"
         case Pull():
             slowly = f", working {action.work_ms / 1000:g} s on each message" if action.work_ms else ""
             return f"pulls from {action.stream}/{action.consumer}{slowly}"

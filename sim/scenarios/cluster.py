@@ -11,7 +11,6 @@ from dataclasses import replace
 from typing import Final, TypeAlias
 
 from refjs.types.rng import Rng
-from sim.checkers.catalogue import PROPERTY_IDS
 from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.faults import LEADER, BadWeather, Fault, Kill, Partition, PowerFailure, Upgrade
 from sim.plans.actions import STREAM, AddStream, usual
@@ -130,7 +129,7 @@ def mirrors() -> Scenario:
     question = "A stream is mirrored and sourced while servers are killed or partitioned. Do the copies match it?"
     scenario = with_recurring_faults("mirrors", question, generate_faults)
     copying = AddStream(0, "TWIN", mirror=STREAM), AddStream(0, "COPY", sources=(STREAM,))
-    return replace(scenario, clients=(*usual(), *copying), properties=tuple(PROPERTY_IDS))
+    return replace(scenario, clients=(*usual(), *copying))
 
 
 def with_recurring_faults(name: str, question: str, generate_faults: FaultGenerator) -> Scenario:

@@ -11,7 +11,6 @@ from msgspec.structs import replace
 from refjs.cluster.recovery.single_replica_recovery import TIMEOUT
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND
-from sim.checkers.catalogue import PROPERTY_IDS
 from sim.clients.concurrent_admin import TAGS, TIMEOUT_NS
 from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.cluster.small_sizes import small_sizes
@@ -29,8 +28,10 @@ from sim.faults import (
     Truncation,
 )
 from sim.histories.history import History
-from sim.plans.actions import Action, AddConsumer, AddStream, Ask, Converse, Ending, Meddle, Play, Publish, Pull
+from sim.plans.actions import Action, AddConsumer, AddStream, Ask, Converse, Ending, Meddle, Play, Publish, Pull, Vary
 from sim.plans.plan import Plan
+from sim.scenarios import configurations, outages
+from sim.scenarios.exemptions import BEYOND_REPAIR, REUSED_NAMES, STANDALONE, all_except
 from sim.scenarios.field_generator import any_size, generate_instance, one, some, vectors
 from sim.scenarios.plan_generator import (
     BEGIN_MS,
@@ -45,16 +46,12 @@ from sim.scenarios.plan_generator import (
     with_ambush,
     with_fault,
 )
-from sim.scenarios.power_cuts import FORGOTTEN
-from sim.scenarios.run_checks import STANDS
+from sim.scenarios.run_checks import FOLLOWS
 from sim.scenarios.scenario import Scenario
 from sim.world.network import Network
 from sim.world.setup import Setup, Weather, server_name
 from sim.world.world import World
 
-_LATER: Final = frozenset({"P12", "L1", "L4"})
-"""The properties that the fuzz scenario skips, because the properties need mirrors, sources or longer runs."""
-_OF_GROUPS: Final = ("R1", "R2", "R3", "R4", "R5", "R6", "R7", "R9", "R10", "R11", "R12")
 _PASSING_MS: Final = 1_000
 """The time after which a plan deletes its temporary stream, in milliseconds."""
 _LAST_MS: Final = 90_000
@@ -79,12 +76,6 @@ _LONGEST_MS: Final = 30_000
 
 Runs on a cluster do not wait for the longest scripts, because simulating an idle cluster is expensive.
 """
-_GIVEN_UP: Final = frozenset({"P8", "R13"})
-"""The properties that severe disk corruption may violate.
-
-Messages do not expire while a corrupted stream is waiting for an operator. A stream with a single replica continues
-without the data that the corruption destroyed.
-"""
 _DAMAGES: Final[tuple[type[Fault], ...]] = (BitFlips, BitFlips, Truncation, StaleRestore, MisdirectedWrites, LostDisk)
 
 
@@ -96,8 +87,30 @@ def fuzz() -> Scenario:
         partial(_deploy_cluster_or_standalone, as_served=True),
         generate,
         clients=(),
-        properties=tuple(name for name in PROPERTY_IDS if name not in _LATER),
-        only_of_groups=FORGOTTEN,
+        only_of_groups=frozenset(STANDALONE),
+    )
+
+
+def varied_configurations() -> Scenario:
+    """Return the scenario that combines every option of streams, consumers, copies and headers."""
+    return Scenario(
+        "configurations",
+        "Streams, consumers and copies have random options, and faults hit rare moments. Do all properties hold?",
+        partial(_deploy_cluster_or_standalone, as_served=True),
+        configurations.generate,
+        clients=(),
+        only_of_groups=frozenset(STANDALONE),
+    )
+
+
+def long_outages() -> Scenario:
+    """Return the scenario that checks availability while a minority of the servers is unreachable."""
+    return Scenario(
+        "outages",
+        "A minority of the servers fails for a long time. Does the connected majority serve within the time limit?",
+        partial(JetStreamCluster, as_served=True),
+        outages.generate,
+        clients=(),
     )
 
 
@@ -109,7 +122,7 @@ def conformance_vectors() -> Scenario:
         _deploy_cluster_or_standalone,
         _talking,
         clients=(),
-        properties=("P1", "P2", "P3", "P4", "P6", "P9", "P16", "R1", "R5", "R7", "R10", "R11", "R12", "M5", "M6"),
+        only_of_groups=frozenset(STANDALONE),
     )
 
 
@@ -121,7 +134,6 @@ def conformance_traces() -> Scenario:
         partial(_deploy_cluster_or_standalone, as_served=True),
         _playing,
         clients=(),
-        properties=("P16", *_OF_GROUPS, "M5"),
     )
 
 
@@ -133,7 +145,8 @@ def corruption() -> Scenario:
         partial(_deploy_cluster_or_standalone, as_served=True),
         _damaging,
         clients=(),
-        properties=tuple(sorted(STANDS - _GIVEN_UP)),
+        only_of_groups=frozenset(STANDALONE),
+        only_if_survivable=FOLLOWS.union(BEYOND_REPAIR),
     )
 
 
@@ -145,7 +158,7 @@ def concurrent_admin() -> Scenario:
         partial(_deploy_cluster_or_standalone, as_served=True),
         _concurrent_admin,
         clients=(),
-        properties=("P16", *_OF_GROUPS, "R8", "R13", "M5", "M7"),
+        properties=all_except(REUSED_NAMES),
     )
 
 
@@ -258,7 +271,7 @@ def _deploy_cluster_or_standalone(
     A plan with memory streams needs a cluster, because a standalone server loses memory streams on restart. With
     ``as_served``, servers run long operations incrementally and exchange encoded messages, as ``refjs serve`` does.
     """
-    in_memory = any(isinstance(each, AddStream) and each.config.get("storage") == "memory" for each in actions)
+    in_memory = any(isinstance(each, AddStream | Vary) and each.config.get("storage") == "memory" for each in actions)
     if setup.servers == 1 and not in_memory:
         return StandaloneServer(world, network, history, setup, actions, incremental=as_served)
     return JetStreamCluster(world, network, history, setup, actions, as_served=as_served)

@@ -54,6 +54,7 @@ from sim.plans.actions import (
     Step,
     Update,
     UpdateConsumer,
+    Vary,
     Work,
     clients_of,
 )
@@ -120,7 +121,7 @@ _FEATURES: Final = (
 )
 """The conformance vectors that cover features which the generated clients do not use."""
 _CHANGING: Final = (Scale, Ask, Update, UpdateConsumer, Delete)
-_SPECIAL: Final = (AddStream, AddConsumer, *_CHANGING, Crash, Send, Converse, Play, Backup, Meddle, Step)
+_SPECIAL: Final = (AddStream, AddConsumer, *_CHANGING, Crash, Send, Vary, Converse, Play, Backup, Meddle, Step)
 """The types of client action that cannot be generated automatically from their field definitions.
 
 If generated plans use one of these action types, this module has a dedicated generator for that type.

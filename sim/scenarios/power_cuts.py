@@ -9,12 +9,12 @@ from functools import partial
 from typing import Final
 
 from refjs.types.rng import Rng
-from sim.checkers.catalogue import PROPERTY_IDS
 from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.cluster.standalone_server import StandaloneServer
 from sim.faults import LEADER, Fault, PowerFailure
 from sim.plans.actions import Action, AddConsumer, AddStream, Burst, Publish, Pull
 from sim.plans.plan import Plan
+from sim.scenarios.exemptions import SHORT_RUN, STANDALONE, all_except
 from sim.scenarios.scenario import Scenario
 from sim.world.disk import Fate
 from sim.world.setup import Setup
@@ -27,18 +27,6 @@ _ELECTED_MS: Final = 1_200
 _QUICKER: Final = 8
 _WRITES_MAX: Final = 40
 
-_LATER: Final = frozenset({"P12", "L1", "L2", "L4"})
-"""The properties that these scenarios skip, because the properties need mirrors, sources or longer runs."""
-
-_OF_GROUPS: Final = _LATER | {"M3", *(f"R{number}" for number in range(1, 12))}
-
-FORGOTTEN: Final = frozenset({"C1", "C2"})
-"""The properties that a standalone server does not guarantee.
-
-A standalone server does not fsync consumer state before it delivers a message. After a crash, a standalone server may
-send a recently delivered message again with a delivery count of 1.
-"""
-
 
 def standalone() -> Scenario:
     """Return the scenario that cuts the power of a standalone server with ``sync_interval: always``."""
@@ -50,7 +38,7 @@ def standalone() -> Scenario:
         partial(_plan, 0),
         clients=_clients(1, 0),
         setup=Setup(servers=1),
-        properties=tuple(name for name in PROPERTY_IDS if name not in _OF_GROUPS | FORGOTTEN),
+        properties=all_except(STANDALONE),
     )
 
 
@@ -63,7 +51,7 @@ def power_cuts() -> Scenario:
         partial(JetStreamCluster, quicker=_QUICKER),
         partial(_plan, _ELECTED_MS),
         clients=_clients(3, _ELECTED_MS),
-        properties=tuple(name for name in PROPERTY_IDS if name not in _LATER),
+        properties=all_except(SHORT_RUN),
     )
 
 

@@ -41,6 +41,7 @@ from sim.histories.history import History
 from sim.plans.actions import Action, appending
 from sim.plans.plan import Plan
 from sim.scenarios.chaos_plan import chaos
+from sim.scenarios.exemptions import SHORT_RUN, all_except
 from sim.scenarios.field_generator import Scope, any_size, generate_instance, once_more, one, soon_after
 from sim.scenarios.plan_generator import is_covered, with_ambush, with_loose_contact
 from sim.scenarios.scenario import Scenario
@@ -81,7 +82,6 @@ def raft_group(rules: RaftRules | None = None, *, name: str = "raft_group") -> S
         deploy=partial(RaftGroup, rules=rules),
         plan=chaos,
         clients=appending(publishers=2),
-        properties=("P1", "P2", "P3", "P4", *(f"R{number}" for number in (*range(1, 12), 13)), "L1", "L2", "L3", "L4"),
     )
 
 
@@ -106,7 +106,7 @@ def raft_fuzz() -> Scenario:
         question="A bare Raft group runs with random settings and back-to-back faults. Do all properties hold?",
         deploy=_tuned,
         plan=_generate,
-        properties=tuple(name for name in usual.properties if name not in {"L1", "L4"}),  # L1 and L4 need more time.
+        properties=all_except(SHORT_RUN),
     )
 
 

@@ -22,7 +22,16 @@ from sim.scenarios.cluster import (
 from sim.scenarios.concurrent_writes import concurrent_writes
 from sim.scenarios.custom import file_of, load_scenario
 from sim.scenarios.findings import FINDINGS
-from sim.scenarios.fuzz import concurrent_admin, conformance_traces, conformance_vectors, corruption, fuzz, small
+from sim.scenarios.fuzz import (
+    concurrent_admin,
+    conformance_traces,
+    conformance_vectors,
+    corruption,
+    fuzz,
+    long_outages,
+    small,
+    varied_configurations,
+)
 from sim.scenarios.gallery import scenario_of
 from sim.scenarios.leafnodes import leaf_clusters
 from sim.scenarios.machines import (
@@ -68,11 +77,14 @@ _ALL: Final = (
     chaos(),
     chaos_of_five(),
     fuzz(),
+    varied_configurations(),
+    long_outages(),
     conformance_vectors(),
     conformance_traces(),
     concurrent_admin(),
     corruption(),
     small(fuzz()),
+    small(varied_configurations()),
     small(conformance_traces()),
     small(corruption()),
     raft_group(),

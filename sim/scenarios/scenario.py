@@ -25,6 +25,7 @@ from sim.plans.actions import ADMINISTRATOR, Action, clients_of, usual
 from sim.plans.nemesis import Deployment, Nemesis
 from sim.plans.plan import BadPlanError, Plan, check
 from sim.scenarios.run_checks import CustomChecker, check_run
+from sim.scenarios.survivable_faults import survivable
 from sim.world.capture import Capture
 from sim.world.network import Network
 from sim.world.releases import Release
@@ -81,8 +82,7 @@ class Scenario:
     plan: Planner
     clients: tuple[Action, ...] = usual()
     setup: Setup = field(default_factory=Setup)
-    # Property P12 is left out by default, because it applies only to mirrors and sources.
-    properties: tuple[str, ...] = tuple(name for name in PROPERTY_IDS if name != "P12")
+    properties: tuple[str, ...] = tuple(PROPERTY_IDS)
     checkers: tuple[CustomChecker, ...] = ()
     """Additional checkers for this scenario, which run after the built-in checkers."""
     only_of_groups: frozenset[str] = frozenset()
@@ -91,6 +91,8 @@ class Scenario:
     """A context manager that applies process-wide settings for the duration of a run."""
     guest: Guest | None = None
     """Returns a context manager that runs a user's application while the plan is played."""
+    only_if_survivable: frozenset[str] = frozenset()
+    """The properties that are not checked if the plan's faults go beyond the durability guarantee."""
 
 
 @final
@@ -178,13 +180,18 @@ def promised(scenario: Scenario, plan: Plan) -> tuple[str, ...]:
     """Return the properties to check for a plan.
 
     The durability properties R8 and R13 are skipped if the servers acknowledge before fsync, by release or setting. A
-    run with early acknowledgements then fails only if they cause real harm, such as lost messages.
+    run with early acknowledgements then fails only if they cause real harm, such as lost messages. The time
+    limits of L6 apply only to refjs's own elections.
     """
     setup = plan.setup or scenario.setup
     first, properties = setup.profile, scenario.properties
     if setup.servers == 1:
         properties = tuple(each for each in properties if each not in scenario.only_of_groups)
+    if scenario.only_if_survivable and not survivable(plan, setup).survivable:
+        properties = tuple(each for each in properties if each not in scenario.only_if_survivable)
     releases = {first or Release.SAFE, *(fault.profile for fault in plan.faults if isinstance(fault, Upgrade))}
+    if releases != {Release.SAFE}:
+        properties = tuple(each for each in properties if each != "L6")
     changes = (fault.sync_interval_ms * MILLISECOND for fault in plan.faults if isinstance(fault, Reconfigure))
     intervals = {setup.sync_interval_ns, *filter(None, changes)}
     profiles = (PROFILES[release].configured(interval) for release in releases for interval in intervals)

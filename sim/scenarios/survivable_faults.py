@@ -35,7 +35,7 @@ from sim.faults import (
     StaleRestore,
     Truncation,
 )
-from sim.plans.actions import AddStream, Meddle, Scale, Send
+from sim.plans.actions import AddStream, Meddle, Scale, Send, Vary
 from sim.plans.plan import Plan
 from sim.wording import listed
 from sim.world.setup import Setup
@@ -60,7 +60,7 @@ def survivable(plan: Plan, setup: Setup) -> Cover:
         _SILENT.format(who=fault.target) for fault in plan.faults if isinstance(fault, Truncation | MisdirectedWrites)
     ]
     servers = min([setup.servers, *(len(fault.members) for fault in plan.faults if isinstance(fault, Reshape))])
-    replicas = [action.replicas for action in plan.clients or () if isinstance(action, AddStream | Scale | Send)]
+    replicas = [action.replicas for action in plan.clients or () if isinstance(action, AddStream | Scale | Send | Vary)]
     replicas += [1 for action in plan.clients or () if isinstance(action, Meddle)]
     of_streams = tuple(fault for fault in plan.faults if not _is_about_metadata(fault))
     for faults, members in ((_one_at_a_time(plan.faults), servers), (of_streams, min([servers, *replicas]))):

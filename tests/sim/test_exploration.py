@@ -154,11 +154,13 @@ def test_a_new_exploration_begins_with_the_tour_and_goes_on_with_plans_of_every_
     corpus, first = Corpus(), read_seed_corpus()[:30]
     corpus.add(drawn(1), ["something"], 0.1)
 
-    new = list(islice(plans(Rng(1), corpus, list(SHARES), first, is_new=True), 600))
+    new = list(islice(plans(Rng(1), corpus, list(SHARES), first, is_new=True), 900))
 
-    assert new[:30] == first
+    assert new[0] == first[0]
+    assert [plan for plan in new if plan in first] == first
+    assert any(plan.scenario.startswith("configurations") for plan in new[:30]), "generated plans start at once"
     assert next(plans(Rng(1), corpus, list(SHARES), first, is_new=False)) != first[0]
-    assert {plan.scenario for plan in new[30:]} == SHARES.keys()
+    assert {plan.scenario for plan in new if plan not in first} == SHARES.keys()
     for plan in new:
         check(plan)
 

@@ -125,6 +125,8 @@ class Ledger:
         """The acknowledged sequences of every consumer that ever existed."""
         self._removes = False
         """Whether any log entry may have removed unacknowledged messages."""
+        self._is_copied = False
+        """Whether a mirror or source has read the stream. Its acks remove a work queue's messages for all consumers."""
 
     def commit(self, entries: Sequence[Entry]) -> None:
         """Queue the entries that the group has newly committed."""
@@ -149,6 +151,7 @@ class Ledger:
         store, config = replica.stream.store, replica.stream.config
         limits = config.max_msgs, config.max_bytes, config.max_age, config.max_msgs_per_subject
         may_go = self._removes or any(limit > 0 for limit in limits) or config.allow_rollup_hdrs or config.allow_msg_ttl
+        may_go = may_go or (config.retention is Retention.WORK_QUEUE and self._is_copied)
         for name, account in self._accounts.items():
             consumer = replica.consumers.get(name)
             if consumer is None or not _is_followed(consumer.config):
@@ -172,6 +175,7 @@ class Ledger:
                     self._acked.setdefault(reported.name, set()).update(_acked_by(reported.entry))
             case CreateConsumer() as created:
                 config = decode_consumer_config(created.config)
+                self._is_copied = self._is_copied or config.sourcing or config.direct
                 if created.name in self._accounts:
                     self._accounts[created.name].change(config)
                 else:

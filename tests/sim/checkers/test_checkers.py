@@ -526,10 +526,14 @@ class TestCopies:
         """Each difference breaks P12, with its place."""
         good = [(1, "v1"), (4, "v2")]
         assert breaks(
-            self.judged([(1, "v1"), (2, "v2")], good), Kind.SAFETY, "M on n1", "v2 at sequence 2", "v2 at sequence 4"
+            self.judged([(1, "v1"), (2, "v2")], good),
+            Kind.SAFETY,
+            "M on n1",
+            "v2 at sequence 2",
+            "has it at sequence 4",
         )
         assert breaks(self.judged(good, [(1, "v1"), (2, "v1"), (3, "v2")]), Kind.SAFETY, "C on n1", "v1 at sequence 2")
-        assert breaks(self.judged(good, [(1, "v1")]), Kind.SAFETY, "has 1 message, but S has 2")
+        assert breaks(self.judged(good, [(1, "v1")]), Kind.SAFETY, "expected v2", "had 1 message without it")
 
 
 def test_what_went_to_two_leaders_may_be_stored_by_both() -> None:

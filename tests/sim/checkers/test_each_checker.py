@@ -151,6 +151,11 @@ WAITED: Final = [
     PullEnded(53 * SECOND, "c1", 1, "408 Request Timeout"),
 ]
 
+LED_BY_N1: Final = (
+    led(1, "n1", 1),
+    Logged(2, "n1", "g", 1, 1, 1, committed=True, voters=("n1", "n2")),
+    led(3, "n1", 1, mark=Mark.DEPOSED),
+)
 CASES: Final = (
     Case(
         "P1",
@@ -202,7 +207,7 @@ CASES: Final = (
         "P12",
         [Copies(9, "M", "S", is_mirror=True), holds("n1", (1, "a")), Observed(9, "n1", "M", 1, "", ((1, "a"),))],
         [Copies(9, "M", "S", is_mirror=True), holds("n1", (1, "a")), Observed(9, "n1", "M", 1, "", ((1, "b"),))],
-        ("M on n1", "has b at sequence 1, but S has a"),
+        ("M on n1", "expected a at sequence 1", "it had b at sequence 1"),
     ),
     Case(
         "P13", [given(1, 5, stored=3), given(2, 6, stored=3)], [given(1, 5, stored=3), given(2, 6, stored=2)], ("v2",)
@@ -478,6 +483,13 @@ CASES: Final = (
         [Marked(1, Mark.WIPED, "n2"), Marked(2, Mark.STARTED, "n2"), holds("n1", (1, "a")), holds("n2", (1, "a"))],
         [Marked(1, Mark.WIPED, "n2"), Marked(2, Mark.STARTED, "n2"), holds("n1", (1, "a")), holds("n2")],
         ("S on n2", "lost its disk", "at sequence 0"),
+        Kind.LIVENESS,
+    ),
+    Case(
+        "L6",
+        [*LED_BY_N1, led(9 * SECOND, "n2", 2), *quiet(50 * SECOND, 90 * SECOND)],
+        [*LED_BY_N1, *quiet(50 * SECOND, 90 * SECOND)],
+        ("n1 and n2 were healthy and connected", "had had none"),
         Kind.LIVENESS,
     ),
 )

@@ -1,0 +1,109 @@
+"""Adds faults to a plan at the moments that a random schedule rarely hits.
+
+Many bugs need two things at once, such as a crash while a purge is being committed, or a server that leads a group
+directly after it has caught up from a snapshot.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Final
+
+from msgspec.structs import replace
+
+from refjs.types.rng import Rng
+from sim.faults import Fate, Fault, HandOver, Kill, LostDisk, Partition, Pause, PowerFailure, SlowDisk
+from sim.plans.actions import AddStream, Administration, Scale, Send, Vary
+from sim.plans.plan import Plan
+from sim.scenarios.field_generator import ELECTION_MS, any_size, one
+from sim.scenarios.plan_generator import BEGIN_MS, SNAPSHOTS, is_covered, with_action
+from sim.world.setup import Setup
+
+_READY_MS: Final = BEGIN_MS + 400
+"""The time by which the streams of a generated plan usually exist."""
+_COMMIT_MS: Final = 12
+"""The time within which a request is usually committed."""
+_CATCH_UP_MS: Final = 400
+_ATTEMPTS: Final = 8
+
+
+def with_coincidence(rng: Rng, plan: Plan) -> Plan:
+    """Add one of the patterns of this module to a plan, or leave the plan unchanged if the result is not survivable."""
+    patterns = _OF_ONE if (plan.setup or Setup()).servers == 1 else _OF_MANY
+    more = one(rng, patterns)(rng, plan)
+    more = replace(more, faults=tuple(fault for fault in more.faults if fault.at_ms < plan.heal_ms))
+    return more if is_covered(more) else plan
+
+
+def _servers(plan: Plan) -> tuple[str, ...]:
+    return (plan.setup or Setup()).server_names
+
+
+def _with(plan: Plan, *faults: Fault) -> Plan:
+    return replace(plan, faults=(*plan.faults, *faults))
+
+
+def _failure(rng: Rng, at: int, server: str, plan: Plan) -> Fault:
+    """Generate a fault that takes a server out of the cluster for about one election, or restarts it at once."""
+    lasting = rng.between(*ELECTION_MS)
+    crashes = Kill(at, any_size(rng, lasting), server), PowerFailure(at, lasting, (server,), one(rng, tuple(Fate)))
+    stalls = Partition(at, lasting, (server,)), Partition(at, 2 * lasting, (server,)), Pause(at, lasting, server)
+    return one(rng, crashes if len(_servers(plan)) == 1 else (*crashes, *stalls))
+
+
+def _hand_overs(plan: Plan, at: int, server: str) -> list[Fault]:
+    """Return the faults that ask the leaders of all replicated streams to hand over to one server."""
+    owners = [each for each in plan.clients or () if isinstance(each, AddStream | Send | Vary) and each.replicas > 1]
+    return [HandOver(at, 0, stream, to=server) for stream in dict.fromkeys(each.stream for each in owners)]
+
+
+def _request_times(plan: Plan) -> list[int]:
+    """Return the times at which clients change or remove something, if no fault delays them."""
+    times = [each.at_ms for each in plan.clients or () if isinstance(each, Administration | Scale)]
+    for each in plan.clients or ():
+        if isinstance(each, Vary):
+            steps = (each.count * (n + 1) // (len(each.requests) + 1) for n in range(len(each.requests)))
+            times += [each.at_ms + step * each.every_ms for step in steps]
+    return [at for at in times if _READY_MS <= at < plan.heal_ms]
+
+
+def _during_request(rng: Rng, plan: Plan) -> Plan:
+    """Fail a server, or all of them, while an administrator's request is being committed or just afterwards."""
+    for _ in range(_ATTEMPTS):
+        if _request_times(plan) or not any(isinstance(each, AddStream) for each in plan.clients or ()):
+            break
+        plan = with_action(rng, plan)
+    at = one(rng, _request_times(plan) or [_READY_MS]) + rng.below(_COMMIT_MS)
+    if rng.below(3) == 0:
+        return _with(plan, PowerFailure(at, any_size(rng, 300), _servers(plan), one(rng, tuple(Fate))))
+    return _with(plan, _failure(rng, at, one(rng, ("leader", *_servers(plan))), plan))
+
+
+def _late_restart(rng: Rng, plan: Plan) -> Plan:
+    """Restart every server after most of the work is done, sometimes twice, so that all state comes from disk."""
+    at = rng.between((_READY_MS + plan.heal_ms) // 2, max(_READY_MS, plan.heal_ms - 50))
+    times = (at, at + 60 + any_size(rng, 1_500))[: rng.between(1, 2)]
+    return _with(plan, *(Kill(when, 50, server) for when in times for server in _servers(plan)))
+
+
+def _recovered_leader(rng: Rng, plan: Plan) -> Plan:
+    """Make a server the leader directly after it has restarted or caught up from a snapshot."""
+    server, away = one(rng, _servers(plan)), rng.between(200, 1_200)
+    at = rng.between(_READY_MS, max(_READY_MS, plan.heal_ms - away - _CATCH_UP_MS))
+    gone = one(rng, (Kill(at, away, server), Partition(at, away, (server,)), LostDisk(at + away - 50, 50, server)))
+    setup = replace(plan.setup or Setup(), snapshot_entries=one(rng, SNAPSHOTS[:3]))
+    back = at + away + rng.between(_CATCH_UP_MS // 2, _CATCH_UP_MS)
+    return replace(_with(plan, gone, *_hand_overs(plan, back, server)), setup=setup)
+
+
+def _common_leader(rng: Rng, plan: Plan) -> Plan:
+    """Make one server the leader of every stream, and then fail it, sometimes while its disk is slow."""
+    server = one(rng, _servers(plan))
+    at = rng.between(_READY_MS, max(_READY_MS, plan.heal_ms - 2 * ELECTION_MS[0]))
+    fails = at + rng.between(100, 500)
+    slow = [SlowDisk(at, fails - at, server, any_size(rng, 1_000))] if rng.below(3) == 0 else []
+    return _with(plan, *_hand_overs(plan, at, server), *slow, _failure(rng, fails, server, plan))
+
+
+_OF_ONE: Final[tuple[Callable[[Rng, Plan], Plan], ...]] = (_during_request, _late_restart)
+_OF_MANY: Final = (*_OF_ONE, _recovered_leader, _recovered_leader, _common_leader, _common_leader)

@@ -1,0 +1,196 @@
+"""Generates short plans that vary the configuration of streams, consumers, copies and headers.
+
+A plan has one of three workloads. The first uses any options that the API accepts, and relies on the comparison of
+replicas, snapshots and disks. The second copies streams of every retention policy. The third is the workload of
+``fuzz`` with additional options. The last two use only options whose effects the checkers can predict.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final
+
+from msgspec.structs import replace
+
+from refjs.types.config import StreamConfig
+from refjs.types.rng import Rng
+from refjs.types.units import MILLISECOND
+from sim.checkers.origins import RESUME_NS
+from sim.plans.actions import Action, AddConsumer, AddStream, DeleteMessages, Ids, Publish, Purge, Vary, Work
+from sim.plans.plan import Plan
+from sim.scenarios import options
+from sim.scenarios.coincidences import with_coincidence
+from sim.scenarios.field_generator import any_size, one
+from sim.scenarios.options import Config, accepted_consumer, accepted_stream, merged
+from sim.scenarios.plan_generator import (
+    BEGIN_MS,
+    QUIET_MS,
+    SNAPSHOTS,
+    generate_fault_free,
+    stream_config,
+    with_ambush,
+    with_fault,
+)
+from sim.world.setup import Setup, server_name
+
+_TAGGED: Final = 8
+"""The number of servers that have the common tag, which includes the servers that may join later."""
+_ELECTED_MS: Final = 2_500
+_STEPS: Final = 60
+
+Request = tuple[str, Config]
+
+
+def generate(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
+    """Generate a plan with a random workload, and with faults that coincide with the workload's events."""
+    del servers
+    plan = one(rng, (any_options, any_options, _copies, _neutral_options))(rng)
+    for _ in range(rng.between(1, 2)):
+        plan = with_coincidence(rng, plan)
+    for _ in range(one(rng, (0, 0, 1, 2))):
+        plan = with_fault(rng, plan)
+    return with_ambush(rng, plan, BEGIN_MS) if rng.below(4) == 0 else plan
+
+
+def _setup(rng: Rng, servers: int) -> Setup:
+    entries, part = one(rng, SNAPSHOTS[:4]), one(rng, (0, 512))
+    return Setup(servers, quicker=8, snapshot_entries=entries, snapshot_part=part, routes_end=rng.below(2) == 0)
+
+
+def any_options(rng: Rng) -> Plan:
+    """Generate a fault-free plan whose streams, consumers and headers use any options that the API accepts."""
+    setup, heal_ms = _setup(rng, one(rng, (1, 1, 3))), BEGIN_MS + 4_000
+    # A standalone server is cheap to simulate, so it gets more streams.
+    names = ("V1", "V2", "V3")[: 3 if setup.servers == 1 else 1]
+    actions = [_varied(rng, name, setup.servers, {}) for name in names]
+    if rng.below(3) == 0:
+        kind = one(rng, ("mirror", "sources"))
+        source = _source(rng, kind, names[0], options.SOURCE_OPTIONS)
+        actions.append(_varied(rng, "W1", setup.servers, _copying(kind, [source])))
+        if "consumer" in source:
+            feed = options.FEED | {"durable_name": "feed", "ack_policy": "flow_control", "max_ack_pending": 8}
+            creation = f"CONSUMER.CREATE.{names[0]}.feed", {"stream_name": names[0], "config": feed}
+            actions[0] = replace(actions[0], requests=(creation, *actions[0].requests))
+    if any("placement" in action.config for action in actions):
+        setup = replace(setup, tags={server_name(number): (options.TAG,) for number in range(1, _TAGGED + 1)})
+    return Plan(heal_ms, heal_ms + QUIET_MS, (), tuple(actions), setup)
+
+
+def _copying(kind: str, sources: list[Config]) -> Config:
+    return {"mirror": sources[0], "subjects": []} if kind == "mirror" else {"sources": sources}
+
+
+def _source(rng: Rng, kind: str, origin: str, choices: tuple[Config, ...]) -> Config:
+    """Generate the configuration of a mirror or a source."""
+
+    def accepts(source: Config) -> bool:
+        return accepted_stream({"name": "COPY", **_copying(kind, [source])}) is not None
+
+    return merged(rng, {"name": origin}, choices, origin, accepts) if rng.below(3) else {"name": origin}
+
+
+def _varied(rng: Rng, name: str, servers: int, base: Config) -> Vary:
+    """Generate a client with its own stream, consumers, headers and requests."""
+    action = Vary(BEGIN_MS, name.lower(), _STEPS, one(rng, (20, 50, 70)), name, one(rng, (min(3, servers),) * 3 + (1,)))
+
+    def accepts(config: Config) -> bool:
+        return accepted_stream(replace(action, config=config).whole_config()) is not None
+
+    action = replace(action, config=merged(rng, base, options.STREAM_OPTIONS, name, accepts))
+    stream = accepted_stream(action.whole_config())
+    assert stream is not None, "the base configuration is valid"
+    consumers = tuple(_consumer(rng, stream, f"v{number}") for number in range(rng.below(3)))
+    action = replace(action, consumers=consumers, headers=options.header_sets(rng, stream))
+    requests = tuple(_request(rng, action, stream) for _ in range(rng.below(5)))
+    return replace(action, requests=requests, keys=one(rng, (1, 3, 3, 7)), padding=one(rng, (0, 10, 300)))
+
+
+def _consumer(rng: Rng, stream: StreamConfig, name: str) -> Config:
+    base: Config = {"name": name, "durable_name": name, "ack_policy": "explicit", "ack_wait": 500 * MILLISECOND}
+    base |= {"deliver_subject": f"out.{stream.name.lower()}-{name}"} if rng.below(3) == 0 else {}
+    return merged(rng, base, options.CONSUMER_OPTIONS, stream.name, lambda c: accepted_consumer(c, stream) is not None)
+
+
+def _request(rng: Rng, action: Vary, stream: StreamConfig) -> Request:
+    """Generate an API request that changes a stream or one of its consumers."""
+    name, seq = action.stream, max(stream.first_seq, 1) + rng.below(_STEPS // 2)
+    if action.consumers and rng.below(2):
+        return _consumer_request(rng, one(rng, action.consumers), stream, seq)
+    if rng.below(2):
+        whole = action.whole_config()
+        if "mirror" in whole and rng.below(3) == 0:
+            whole = replace(action, config={}).whole_config() | {"storage": stream.storage.value}
+        updates = tuple(option for option in options.STREAM_OPTIONS if "placement" not in option)
+        return f"STREAM.UPDATE.{name}", merged(
+            rng, whole, updates, name, lambda c: accepted_stream(c, stream) is not None
+        )
+    subject = f"{name.lower()}.{rng.below(2)}"
+    purges: tuple[Config, ...] = {}, {"filter": subject}, {"seq": seq}, {"keep": 2}, {"filter": subject, "keep": 1}
+    deletion: Config = {"seq": seq, "no_erase": rng.below(2) == 0}
+    return one(rng, ((f"STREAM.PURGE.{name}", one(rng, purges)), (f"STREAM.MSG.DELETE.{name}", deletion)))
+
+
+def _consumer_request(rng: Rng, config: Config, stream: StreamConfig, seq: int) -> Request:
+    name, old = f"{stream.name}.{config['name']}", accepted_consumer(config, stream)
+    accepts = partial(accepted_consumer, stream=stream, old=old)
+    new = merged(rng, config, options.CONSUMER_OPTIONS, stream.name, lambda each: accepts(each) is not None)
+    update: Request = f"CONSUMER.CREATE.{name}", {"stream_name": stream.name, "config": new}
+    others: tuple[Request, ...] = (
+        (f"CONSUMER.PAUSE.{name}", {"pause_until": f"2026-01-01T00:00:0{rng.between(2, 7)}Z"}),
+        (f"CONSUMER.RESET.{name}", one(rng, ({}, {"seq": seq}))),
+        (f"CONSUMER.UNPIN.{name}", {"group": "g"}),
+        (f"CONSUMER.DELETE.{name}", {}),
+    )
+    return update if rng.below(2) else one(rng, others)
+
+
+def _copies(rng: Rng) -> Plan:
+    """Generate a fault-free plan that mirrors or sources streams of any retention policy, with time to catch up."""
+    setup, heal_ms = _setup(rng, one(rng, (1, 3, 3, 3, 3))), BEGIN_MS + 5_000
+    replicas = (1, min(3, setup.servers))
+    names = ("S1", "S2")[: one(rng, (1, 1, 1, 2))]
+    actions: list[Action] = []
+    for name in names:
+        config = (
+            stream_config(rng) if rng.below(4) == 0 else {"retention": one(rng, ("limits", "workqueue", "interest"))}
+        )
+        actions.append(AddStream(BEGIN_MS, name, one(rng, replicas), config=config))
+    kind = one(rng, ("mirror", "sources")) if len(names) == 1 else "sources"
+    sources = [_source(rng, kind, name, options.CHECKED_SOURCE_OPTIONS) for name in names]
+    copy = AddStream(BEGIN_MS, "COPY", one(rng, (*replicas, replicas[-1])), config=_copying(kind, sources))
+    actions.append(replace(copy, mirror=names[0]) if kind == "mirror" else replace(copy, sources=names))
+    # Each publisher connects to another server, so one of them can reach a leader that is partitioned.
+    for number, token in enumerate("aab", start=1):
+        name, ids = one(rng, names), one(rng, (Ids.OWN, Ids.NONE))
+        actions.append(
+            Publish(0, f"p{number}", 30, one(rng, (80, 160)), ids, stream=name, subject=f"{name.lower()}.{token}")
+        )
+    at = rng.between(BEGIN_MS, heal_ms)
+    consumer = (
+        AddConsumer(BEGIN_MS, "S1", "c", {"ack_wait": 500 * MILLISECOND}),
+        Work(0, "q1", stream="S1", consumer="c"),
+    )
+    extras = (
+        (),
+        (),
+        consumer,
+        (Purge(at, "S1", keep=rng.below(3)),),
+        (DeleteMessages(at, any_size(rng, 40), 3, 2, "S1"),),
+    )
+    end_ms = heal_ms + _ELECTED_MS + RESUME_NS // MILLISECOND
+    return Plan(heal_ms, end_ms, (), (*actions, *one(rng, extras)), setup)
+
+
+def _neutral_options(rng: Rng) -> Plan:
+    """Generate a fault-free plan of the ``fuzz`` scenario, with options that must not change its outcome."""
+    plan, actions = generate_fault_free(rng), list[Action]()
+    for action in plan.clients or ():
+        if isinstance(action, AddStream) and not (action.mirror or action.sources):
+            more = merged(rng, {}, options.NEUTRAL_STREAM_OPTIONS, action.stream, lambda _config: True)
+            actions.append(replace(action, config=more | action.config))
+        elif isinstance(action, AddConsumer) and "deliver_subject" not in action.config:
+            more = merged(rng, {}, options.NEUTRAL_CONSUMER_OPTIONS, action.stream, lambda _config: True)
+            actions.append(replace(action, config=more | action.config))
+        else:
+            actions.append(action)
+    return replace(plan, clients=tuple(actions))

@@ -1,0 +1,60 @@
+"""Generates plans in which a minority of the servers fails for longer than the majority may take to recover."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from refjs.types.rng import Rng
+from refjs.types.units import MILLISECOND
+from sim.checkers.availability import STEP_DOWN_NS
+from sim.faults import LEADER, Bridge, Clog, Fault, HandOver, Kill, Partition, Pause, PowerFailure
+from sim.plans.actions import AddConsumer, AddStream, Publish, Pull
+from sim.plans.plan import Plan
+from sim.scenarios.field_generator import any_size, one, shuffled
+from sim.scenarios.plan_generator import BEGIN_MS, QUIET_MS, SNAPSHOTS
+from sim.world.setup import Setup
+
+_ELECTIONS_MS: Final = 6_500
+"""A time that exceeds the limit of property L6 for electing a leader."""
+_SERVING_MS: Final = 16_500
+"""A time that exceeds the limit of property L6 for acknowledging a publish."""
+
+
+def generate(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
+    """Generate a plan with one long outage, and sometimes a short fault that leaves another server lagging."""
+    del servers
+    setup = Setup(one(rng, (3, 3, 3, 5)), quicker=8, snapshot_entries=one(rng, SNAPSHOTS), routes_end=rng.below(2) == 0)
+    at = BEGIN_MS + rng.between(1_500, 2_500)
+    first, other, *rest = shuffled(rng, setup.server_names)
+    minority = (one(rng, (LEADER, LEADER, first)), *rest[2 : 2 + rng.below(2)])
+    outage = _outage(rng, at, minority)
+    before: tuple[tuple[Fault, ...], ...] = (
+        (),
+        (Kill(at - 1_000, 1_000 + any_size(rng, 300) - 150, other),),
+        (Partition(at - 1_200, 1_200, (other,)),),
+        (HandOver(at - rng.below(5), 0, "S1", to=one(rng, (first, other))),),
+        (PowerFailure(at - 100, 100, setup.server_names),),
+    )
+    heal_ms = at + outage[0].lasting_ms
+    clients = (
+        AddStream(BEGIN_MS, "S1", one(rng, (3, setup.servers))),
+        AddConsumer(BEGIN_MS, "S1", "c"),
+        Publish(0, "p1", 1_000, 400, stream="S1"),
+        Pull(0, "q1", stream="S1", consumer="c"),
+    )
+    return Plan(heal_ms, heal_ms + QUIET_MS, (*one(rng, before), *outage), clients, setup)
+
+
+def _outage(rng: Rng, at: int, minority: tuple[str, ...]) -> tuple[Fault, ...]:
+    deaf = (Partition(at, _ELECTIONS_MS + STEP_DOWN_NS // MILLISECOND, minority, heard=True),)
+    outages: tuple[tuple[Fault, ...], ...] = (
+        deaf,
+        deaf,
+        (Partition(at, _ELECTIONS_MS, minority, hears=rng.below(2) == 0),),
+        (Bridge(at, _ELECTIONS_MS, minority[0]),),
+        (Clog(at, _ELECTIONS_MS, minority),),
+        tuple(Pause(at, _ELECTIONS_MS, server) for server in minority),
+        tuple(Kill(at, _SERVING_MS, server) for server in minority),
+        (PowerFailure(at, _SERVING_MS, minority),),
+    )
+    return one(rng, outages)
