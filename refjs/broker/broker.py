@@ -323,6 +323,10 @@ class Broker:
                 self.events.publish_shutdown("SHUTDOWN")
                 if self.jetstream is not None:
                     self.jetstream.notify_shutdown()
+                    try:
+                        self.engine.logs.prepare_restart()
+                    except DiskError as error:
+                        self._lose_disk(error)
             case _:
                 assert_never(event)
 

@@ -135,6 +135,9 @@ class Logs(ABC):
     def synced(self) -> None:  # noqa: B027 - by default, no work waits for an fsync
         """Handle the completion of the most recently requested fsync."""
 
+    def prepare_restart(self) -> None:  # noqa: B027 - Raft logs are compacted often enough
+        """Make the next start faster, because the server is shutting down. Raise ``DiskError`` if a write fails."""
+
     def end(self) -> None:  # noqa: B027 - Raft groups halt themselves
         """Stop accepting entries because the disk has failed."""
 
@@ -301,6 +304,11 @@ class LocalLogs(Logs):
         # the fsync began may not be durable yet.
         for log, unneeded in cleaning:
             log.clean(unneeded)
+
+    def prepare_restart(self) -> None:
+        self.flush()
+        for log in self._streams.values():
+            log.shorten_replay()
 
     def end(self) -> None:
         for log in self._streams.values():

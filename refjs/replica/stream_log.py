@@ -58,6 +58,13 @@ _WASTED: Final = 3
 A few segments of unused space are normal if messages are added and removed at the same rate.
 """
 _STATES_KEPT: Final = 2
+REPLAYED_MAX: Final = 20_000
+_SUBJECTS_PER_ENTRY: Final = 20
+"""A shutdown writes a checkpoint if a restart would otherwise replay more than ``REPLAYED_MAX`` entries.
+
+Replaying one entry takes about as long as saving ``_SUBJECTS_PER_ENTRY`` subjects, so a stream with very many subjects
+tolerates a longer replay.
+"""
 
 
 @final
@@ -90,6 +97,8 @@ class StreamLog(Log[GroupEntry]):
         self._erased: list[int] = []
         """The locations of the messages that must be overwritten before any response is sent."""
         self._checkpoint_size = 0
+        self._checkpoint_index = 1
+        """The index of the first entry after the newest checkpoint."""
         self._ended = False
         self._sparse = 0
         """The number of the segment that is being compacted, or 0 if there is none."""
@@ -108,7 +117,7 @@ class StreamLog(Log[GroupEntry]):
     def open(self, config: StreamConfig, created: Nanos, profile: Profile) -> None:
         """Recover or create ``replica``. Raise ``WrongKey`` if the stream was written with a different key."""
         found = self._segments.open()
-        self.is_new = found.is_new
+        self.is_new, self._checkpoint_index = found.is_new, found.first_index
         self.replica = Replica(config, created, profile, self.body_store)
         if found.is_new:
             self._segments.roll(b"")
@@ -372,8 +381,14 @@ class StreamLog(Log[GroupEntry]):
             self._sparse, self._emptied_to = self._segments.usage.sparse(), 0
         self._has_moved = False
         checkpoint = self.replica.index()
-        self._checkpoint_size = len(checkpoint)
+        self._checkpoint_size, self._checkpoint_index = len(checkpoint), self._segments.next_index
         self._segments.roll(checkpoint)
+
+    def shorten_replay(self) -> None:
+        """Write a checkpoint if the next start would have many entries to replay. Call this at shutdown."""
+        most = max(REPLAYED_MAX, len(self.replica.stream.store.subjects) // _SUBJECTS_PER_ENTRY)
+        if not self._ended and self._segments.next_index - self._checkpoint_index > most:
+            self.checkpoint()
 
     def _empty(self, most: int) -> None:
         """Move up to ``most`` messages out of the segment that is being compacted, so that it can be deleted."""

@@ -7,7 +7,6 @@ A ``MessageStore`` without a ``BodyStore`` keeps all of its messages in memory.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from itertools import accumulate, islice, pairwise
 from typing import Final, TypeAlias
 
@@ -124,14 +123,7 @@ def read_index(store: MessageStore, reader: Reader, *, has_columns: bool) -> Non
     pages.read(reader, has_columns=has_columns)
     if pages.count and store.last_seq - pages.end > LONG_GAP:
         store.gaps.add(pages.end, store.last_seq + 1, store.first_seq)
-    chains: dict[int, SubjectChain] = {}
-    rows = _read_chains(reader) if has_columns else _read_chains_of_version_1(reader)
-    for subject, number, count, oldest_seq, newest_seq in rows:
-        chains[number] = chain = SubjectChain(store, subject, number, oldest_seq)
-        chain.count, chain.newest_seq = count, newest_seq
-        store.subjects.set(subject, chain)
-    store.chains = [chains.get(number) for number in range(max(chains, default=0) + 1)]
-    store.free_numbers = [number for number, chain in enumerate(store.chains) if chain is None and number]
+    _load_chains(store, _read_chains(reader) if has_columns else _read_chains_of_version_1(reader))
     store.lost = pages.drop_lost()
     if store.lost:
         _rebuild_chains(store, pages)
@@ -163,20 +155,39 @@ def _rebuild_chains(store: MessageStore, pages: MessageIndex) -> None:
     store.find_first()
 
 
-_Chain: TypeAlias = tuple[Subject, int, int, Seq, Seq]
-"""The saved index data of one subject: its name, numeric ID, message count, and oldest and newest sequence."""
+_Chains: TypeAlias = tuple[list[Subject], list[list[int]]]
+"""The saved subjects, and four columns: their numeric IDs, message counts, oldest sequences and newest sequences."""
 
 
-def _read_chains(reader: Reader) -> Iterator[_Chain]:
+def _load_chains(store: MessageStore, saved: _Chains) -> None:
+    """Create the message list of every subject. With many subjects, this takes most of the time of a restart."""
+    subjects, (numbers, counts, oldest, newest) = saved
+    chains = [
+        SubjectChain(store, subject, number, first, last, count)
+        for subject, number, first, last, count in zip(subjects, numbers, oldest, newest, counts, strict=True)
+    ]
+    store.subjects.load(subjects, chains)
+    store.chains = [None] * (max(numbers, default=0) + 1)
+    for chain in chains:
+        store.chains[chain.number] = chain
+    if len(store.chains) > len(chains) + 1:
+        store.free_numbers = [number for number, each in enumerate(store.chains) if each is None and number]
+
+
+def _read_chains(reader: Reader) -> _Chains:
     count = reader.count()
     ends, subjects = list(accumulate(reader.column(count), initial=0)), reader.blob()
     if ends[-1] != len(subjects):
         raise CorruptData(f"the index declares {ends[-1]} bytes of subjects but holds {len(subjects)}")
     names = [subjects[begin:end] for begin, end in pairwise(ends)]
-    columns = [reader.column(count) for _ in range(4)]
-    return zip(names, *columns, strict=True)
+    return names, [reader.column(count) for _ in range(4)]
 
 
-def _read_chains_of_version_1(reader: Reader) -> Iterator[_Chain]:
+def _read_chains_of_version_1(reader: Reader) -> _Chains:
+    names: list[Subject] = []
+    columns: list[list[int]] = [[], [], [], []]
     for _ in range(reader.count()):
-        yield reader.blob(), reader.u64(), reader.u64(), reader.u64(), reader.u64()
+        names.append(reader.blob())
+        for column in columns:
+            column.append(reader.u64())
+    return names, columns

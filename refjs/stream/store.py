@@ -57,13 +57,15 @@ class SubjectChain:
 
     __slots__ = ("_store", "count", "newest_seq", "number", "oldest_seq", "subject")
 
-    def __init__(self, store: MessageStore, subject: Subject, number: int, seq: Seq) -> None:
+    def __init__(
+        self, store: MessageStore, subject: Subject, number: int, oldest: Seq, newest: Seq, count: int
+    ) -> None:
         self._store = store
         self.subject = subject
         self.number = number
-        self.oldest_seq = seq
-        self.newest_seq = seq
-        self.count = 1
+        self.oldest_seq = oldest
+        self.newest_seq = newest
+        self.count = count
 
     @property
     def oldest(self) -> StoredMessage:
@@ -172,7 +174,7 @@ class MessageStore(Home):
 
     def _begin_chain(self, subject: Subject, seq: Seq) -> None:
         number = self.free_numbers.pop() if self.free_numbers else len(self.chains)
-        chain = SubjectChain(self, subject, number, seq)
+        chain = SubjectChain(self, subject, number, seq, seq, 1)
         if number == len(self.chains):
             self.chains.append(chain)
         else:

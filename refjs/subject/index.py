@@ -63,16 +63,37 @@ class SubjectTree(Generic[V]):
         """Set the value for the literal ``subject``."""
         if subject not in self.values:
             parts = subject.split(DOT)
-            node = self._root
-            for token in parts[:-1]:
-                following = node.branches.get(token)
-                if following is None:
-                    following = _Node()
-                    node.branches[token] = following
-                node = following
-            node.leaves[parts[-1]] = subject
+            self._reach(parts[:-1]).leaves[parts[-1]] = subject
             self.odd += b"" in parts
         self.values[subject] = value
+
+    def load(self, subjects: list[Subject], values: list[V]) -> None:
+        """Fill an empty tree with distinct subjects. The result is that of calling ``set`` for each, in order.
+
+        The trie is searched only when a subject's parent differs from that of the previous subject.
+        """
+        assert not self.values, "only an empty tree can be loaded"
+        self.values = dict(zip(subjects, values, strict=True))
+        leaves, known, is_odd = self._root.leaves, b"", False
+        for subject in subjects:
+            parent, dot, last = subject.rpartition(DOT)
+            if parent != known or not parent:
+                tokens = parent.split(DOT) if dot else []
+                leaves, known, is_odd = self._reach(tokens).leaves, parent, b"" in tokens
+            leaves[last] = subject
+            if is_odd or not last:
+                self.odd += 1
+
+    def _reach(self, tokens: list[bytes]) -> _Node:
+        """Return the node below ``tokens``, creating it if necessary."""
+        node = self._root
+        for token in tokens:
+            following = node.branches.get(token)
+            if following is None:
+                following = _Node()
+                node.branches[token] = following
+            node = following
+        return node
 
     def delete(self, subject: Subject) -> None:
         """Remove ``subject``. Raise ``KeyError`` if the subject is not in the tree."""

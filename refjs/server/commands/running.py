@@ -68,9 +68,16 @@ def serve(options: ServerOptions, flags: Values, sockets: Sockets) -> int:
     """
 
     async def main(log: Log) -> int:
-        return await run_server(Server(options, log, sockets), flags)
+        gc.disable()  # Loading a large store creates millions of objects, and none of them is garbage.
+        return await run_server(Server(options, log, sockets), flags, _resume_collections)
 
     return run_process(options, main)
+
+
+def _resume_collections() -> None:
+    """Enable garbage collection for new objects. A deleted stream frees its older objects itself."""
+    gc.freeze()
+    gc.enable()
 
 
 def run_process(options: ServerOptions, main: Callable[[Log], Coroutine[None, None, int]]) -> int:

@@ -1,0 +1,80 @@
+"""A restart does little work for each key, and replays few entries after a graceful shutdown."""
+
+from __future__ import annotations
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from refjs.engine.events import Stopping
+from refjs.replica import stream_log
+from refjs.storage.memory import MemoryDisk
+from refjs.storage.segments import Segments
+from refjs.subject.index import SubjectTree
+from refjs.testing.virtual import VirtualServer
+from refjs.wire import client as wire
+from tests.support.failing_disk import FailingDisk
+
+_TOKENS = st.lists(st.sampled_from([b"", b"a", b"b"]), min_size=1, max_size=3)
+
+
+@given(st.lists(_TOKENS.map(b".".join), unique=True))
+def test_loading_a_tree_equals_setting_each_subject(subjects: list[bytes]) -> None:
+    """A loaded tree lists the same subjects in the same order, and counts the same subjects with an empty token."""
+    loaded, expected = SubjectTree[int](), SubjectTree[int]()
+    loaded.load(subjects, list(range(len(subjects))))
+    for number, subject in enumerate(subjects):
+        expected.set(subject, number)
+    assert (loaded.values, loaded.odd) == (expected.values, expected.odd)
+    for pattern in (b">", b"*", b"*.*", b"a.>"):
+        assert list(loaded.items_matching(pattern)) == list(expected.items_matching(pattern))
+
+
+def _filled(disk: MemoryDisk | FailingDisk, count: int) -> VirtualServer:
+    server = VirtualServer(disk=disk)
+    client = server.connect()
+    client.send(wire.connect(b"{}") + wire.pub(b"$JS.API.STREAM.CREATE.S", b'{"name":"S","subjects":["k.*"]}', b"r"))
+    client.send(b"".join(wire.pub(b"k.%d" % number, b"value") for number in range(count)))
+    return server
+
+
+def _digest(server: VirtualServer) -> bytes:
+    assert server.broker.jetstream is not None
+    return server.broker.jetstream.streams["$G"].hosts["S"].replica.digest()
+
+
+@pytest.mark.long
+def test_a_shutdown_leaves_no_long_replay() -> None:
+    """A long log gets one checkpoint at shutdown, and the restarted stream has the same state."""
+    disk = MemoryDisk()
+    server = _filled(disk, stream_log.REPLAYED_MAX + 1)
+    directory = disk.list("streams/")[0].rpartition("/")[0]
+    before = _digest(server)
+    server.broker.step(Stopping(), server.now)
+    assert Segments(disk.fork(), directory).open().entries == []
+    files = disk.list("")
+    server.restart()
+    assert _digest(server) == before
+    server.broker.step(Stopping(), server.now)
+    assert disk.list("") == files
+
+
+def test_a_short_log_is_left_alone() -> None:
+    """A shutdown writes nothing for a stream that is quick to replay."""
+    disk = FailingDisk(MemoryDisk())
+    server = _filled(disk, 100)
+    disk.left = 1000
+    server.broker.step(Stopping(), server.now)
+    assert disk.left == 1000
+
+
+@pytest.mark.long
+def test_a_full_disk_at_shutdown_loses_nothing() -> None:
+    """If the checkpoint cannot be written, the server logs the error and the next start replays the log."""
+    disk = FailingDisk(MemoryDisk())
+    server = _filled(disk, stream_log.REPLAYED_MAX + 1)
+    before, disk.left = _digest(server), 1
+    assert "JetStream cannot write" in str(server.broker.step(Stopping(), server.now))
+    disk.left = -1
+    server.restart()
+    assert _digest(server) == before
