@@ -346,16 +346,15 @@ class Interrupted(Comparison):
     def _choose(self) -> list[str]:
         """Return the prefixes of the next batch, in which the restarts of each trace begin like those of the others.
 
-        The traces that confirm a difference are slow and go first. New traces fill up their batch.
+        The trace that has waited longest goes first. Traces of all speeds share a batch, because batches are slow.
         """
-        waiting = sorted(self._next.items(), key=lambda each: -each[1][1])
-        first, slowest = waiting[0][1]
+        first, _ = next(iter(self._next.values()))
         longest, is_configured = restarts_of(first), bool(setups_of(first))
         chosen: list[str] = []
-        for prefix, (trace, speed) in waiting:
+        for prefix, (trace, _) in self._next.items():
             own = restarts_of(trace)
             fits = own[: len(longest)] == longest[: len(own)] and bool(setups_of(trace)) == is_configured
-            if fits and speed in {slowest, FAST} and len(chosen) < _SHARING:
+            if fits and len(chosen) < _SHARING:
                 chosen.append(prefix)
                 longest = max(longest, own, key=len)
         return chosen
