@@ -242,7 +242,7 @@ class _Machine(Machine[NodeEvent]):
         if not power:
             self._cluster.hang_up(self._server.name)
         if self.node is not None:
-            for group, state in _states(self.node) if self._cluster.volatile_memory else []:
+            for group, state in _states(self.node) if self._cluster.restarts_like_nats_server else []:
                 if isinstance(state, Replica) and state.stream.config.storage is StorageKind.MEMORY:
                     self._server.disk.discard(f"{group.name}/")
             self.node.end()
@@ -288,6 +288,8 @@ class _Machine(Machine[NodeEvent]):
         if has_left:
             self._leave(groups)
         self._look(node, groups)
+        if cluster.restarts_like_nats_server:
+            _snapshot_metadata(node)
         self._audit_in -= 1
         if self._audit_in == 0 and not self._server.disk.full:
             self._read_disk(node)
@@ -420,6 +422,13 @@ def _finish_counts(node: Node, group: Group) -> None:
         host.replica.finish_counts()
 
 
+def _snapshot_metadata(node: Node) -> None:
+    """Compact the meta log, so that the server knows its streams as soon as it restarts."""
+    raft = node.group(META).raft
+    if node.broker.jetstream is not None and raft.state.applied > raft.state.memory_log.base_index:
+        raft.compact(raft.state.applied, node.broker.jetstream.snapshot())
+
+
 def _how_far(raft: Raft) -> tuple[int, int]:
     """Return a sort key that orders Raft logs by how up to date they are."""
     return raft.state.memory_log.last_term, raft.last_index
@@ -475,8 +484,11 @@ class JetStreamCluster(Served):
         self._routes_end = setup.routes_end
         profile = profile if rules is None else replace(profile, rules=rules)
         self.profiles = ServerProfiles(setup, profile)
-        self.volatile_memory = False
-        """Whether a server loses the Raft logs of its memory streams when its process ends, as nats-server does."""
+        self.restarts_like_nats_server = False
+        """Whether a restarted server has lost its memory streams, and opens its streams before it finds a meta leader.
+
+        This is not part of a release profile, because the Raft checkers would report the lost logs as violations.
+        """
         self.tags = setup.tags
         self.compact_every = setup.snapshot_entries or compact_every
         self.retained = setup.snapshot_entries // 2

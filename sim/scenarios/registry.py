@@ -50,6 +50,7 @@ from sim.scenarios.power_cuts import power_cuts, standalone
 from sim.scenarios.raft_group import raft_fuzz, raft_group, raft_steps
 from sim.scenarios.retention import retention
 from sim.scenarios.scenario import Scenario
+from sim.scenarios.whatif import whatif
 
 _ALL: Final = (
     leader_crash(),
@@ -119,9 +120,10 @@ SCENARIOS: Final[Mapping[str, Scenario]] = _Scenarios()
 
 
 _FOR_PLANS: Final = {
-    scenario.name: scenario for scenario in [raft_steps(), *(scenario_of(each, each.profile) for each in FINDINGS)]
+    scenario.name: scenario
+    for scenario in [raft_steps(), whatif(), *(scenario_of(each, each.profile) for each in FINDINGS)]
 }
-"""The scenarios that are hidden from listings and only replay model checker counterexamples and published bugs."""
+"""The scenarios that are hidden from listings and only run given plans, such as model checker counterexamples."""
 
 
 class UnknownScenarioError(BadInputError):

@@ -24,5 +24,5 @@ def _deploy(world: World, network: Network, history: History, setup: Setup, acti
     if setup.servers == 1:
         return StandaloneServer(world, network, history, setup, actions)
     cluster = JetStreamCluster(world, network, history, setup, actions)
-    cluster.volatile_memory = setup.profile not in (None, Release.SAFE)
+    cluster.restarts_like_nats_server = setup.profile not in (None, Release.SAFE)
     return cluster

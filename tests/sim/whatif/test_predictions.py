@@ -72,6 +72,7 @@ def test_the_command_reports_a_loss_and_simulates_its_remedy(
     assert not answer["compared"]
     plan = tmp_path / "out" / "ORDERS-power_all.yaml"
     assert "hunter2" not in printed + plan.read_text()
+    assert main(["sim", "run", "--plan", str(plan)]) == 3
 
 
 def test_the_text_names_the_model_and_the_settings(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -142,3 +143,12 @@ def test_every_failure_can_be_simulated(settings: Settings) -> None:
 
     assert {*plans, *report.not_applicable} == set(FAILURES)
     assert settings.num_replicas == 1 or all(answer.refjs.lost.worst == 0 for answer in report.failures)
+
+
+@pytest.mark.long
+def test_the_model_of_nats_server_needs_one_election_after_a_full_restart() -> None:
+    """A real nats-server does not wait for a meta leader before its streams elect their own leaders."""
+    stall = run_trial(Case("kill_all", Settings(), SHORT, NATS), 1).impact.stall_seconds
+
+    assert stall is not None
+    assert 2 + 4 <= stall <= 2 + 7
