@@ -1,4 +1,4 @@
-# One bit flips in the metadata snapshot on two of five servers, which then delete their replicas as orphans.
+# One bit flips in the metadata snapshot on two of five servers, and one of them deletes its replica as an orphan.
 # The earlier clean restarts make those servers write a snapshot. One of them becomes the metadata leader,
 # because n3 lags and the other two servers are down.
 # Affects nats-server 2.12.1: https://github.com/nats-io/nats-server/issues/7556

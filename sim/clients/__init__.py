@@ -4,4 +4,5 @@
 - ``applications`` contains publishers and pull workers, and ``writers`` contains concurrent writers.
 - ``workload`` assigns each action of a plan to a client.
 - ``real_time`` lets the same clients connect to real servers, and ``recorder`` records the resulting history.
+- ``replica_reader`` reads one real server's copy of a stream.
 """

@@ -170,7 +170,7 @@ class RealCluster:
     def keeps(self, server: str) -> bool:
         """Return whether the server has a replica, or is named as a peer of any stream."""
         reported = self.monitor.streams
-        named = (server in each.cluster.servers() for held in reported.values() for each in held.values())
+        named = (server in each.cluster.servers([server]) for held in reported.values() for each in held.values())
         return bool(reported.get(server)) or any(named)
 
     def quorum_left(self) -> int:

@@ -101,7 +101,11 @@ class FinalState:
                 self._live.run_until(self._live.now + _SETTLE_NS)
 
     def _placement(self, stream: str) -> tuple[str, ...]:
-        return tuple(sorted(self._infos[stream].cluster.servers())) if self._fleet.is_cluster else self._app.servers
+        return (
+            tuple(sorted(self._infos[stream].cluster.servers(self._fleet.all)))
+            if self._fleet.is_cluster
+            else self._app.servers
+        )
 
     def _pages(self) -> dict[str, dict[str, StreamDetail] | None]:
         """Return the streams on each server's ``/jsz`` page, or None for a server without that page."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Final, TypeVar, final
 
@@ -10,6 +10,7 @@ import msgspec
 
 from refjs.cluster.logs import META
 from refjs.testing.sockets import LOOPBACK, Connection
+from refjs.types.peer_id import peer_id
 from refjs.types.units import MILLISECOND, SECOND, Nanos, Seq
 from sim.clients.real_time import Live
 from sim.histories.history import History
@@ -31,6 +32,7 @@ class Peer(msgspec.Struct, frozen=True):
     """Another member of a Raft group."""
 
     name: str = ""
+    peer: str = ""
 
 
 @final
@@ -41,9 +43,10 @@ class Placement(msgspec.Struct, frozen=True):
     leader: str = ""
     replicas: tuple[Peer, ...] | None = None
 
-    def servers(self) -> set[str]:
-        """Return the members that the field names."""
-        return {self.leader, *(peer.name for peer in self.replicas or ())} - {""}
+    def servers(self, known: Iterable[str]) -> set[str]:
+        """Return the members' names. A peer that is down may be listed only by the ID of a name in ``known``."""
+        names = {peer_id(name): name for name in known}
+        return {self.leader, *(names.get(peer.peer, peer.name) for peer in self.replicas or ())} - {""}
 
 
 @final
@@ -152,6 +155,7 @@ class Monitor:
         self._live = live
         self._history = history
         self._is_cluster = is_cluster
+        self._hosts: set[RealHost] = set()
         self._names = {"_meta_": META}
         """Maps the Raft group names of the monitoring pages to those of a history. Consumer groups are left out."""
         self._terms: dict[tuple[RealHost, int], dict[str, int]] = {}
@@ -161,6 +165,7 @@ class Monitor:
         """Sample a server now and at regular intervals."""
         if self.is_stopped:
             return
+        self._hosts.add(host)
         if host.life is ProcessState.RUNNING:
             if number % _SAMPLES_PER_COUNT == 0 or not self.streams.get(host.name):
                 fetch(self._live, host, JSZ, Jsz, partial(self._count, host))
@@ -190,7 +195,9 @@ class Monitor:
             group, state = stream.cluster.raft_group or stream.stream_raft_group, stream.state
             self._names[group] = f"$G/{name}-{group.rpartition('-')[2]}"
             counts = state.first_seq, state.last_seq, state.messages, state.bytes, state.num_deleted
-            self._history.add(Sized(self._live.now, host.name, name, *counts))
+            # A restarted server may not replay its log until it has contact with a leader.
+            if stream.cluster.leader or not self._is_cluster:
+                self._history.add(Sized(self._live.now, host.name, name, *counts))
 
     def _note_leaders(self, host: RealHost, page: dict[str, dict[str, _Group]] | None, *, is_meta: bool) -> None:
         if page is None or self.is_stopped:
@@ -208,4 +215,6 @@ class Monitor:
                 terms[name] = group.term
                 self._history.mark(Mark.LED, host.name, group=name, term=group.term)
         if META in leading and self.leader() == host.name:
-            self.members = (host.name, *(peer.name for peer in (leading[META].peers or {}).values()))
+            names = {peer_id(each.name): each.name for each in self._hosts}
+            peers = (leading[META].peers or {}).items()
+            self.members = (host.name, *(names.get(key, peer.name) for key, peer in peers))
