@@ -55,3 +55,12 @@ def test_an_old_answer_to_create_does_not_count(created: str, same: bool) -> Non
     mine: Json = {"type": CREATED, "created": "@200", "num_pending": 1}
     theirs: Json = {"type": CREATED, "created": created, "num_pending": 3}
     assert _is_same(mine, theirs, killed=False) == same
+
+
+def test_a_mirror_may_not_have_contacted_its_origin_yet() -> None:
+    """The mirror's status is accepted after a restart, but its messages are still compared."""
+    ours: Observations = {"a": [{"json": {"state": {"messages": 2}, "mirror": {"active": 0, "filter_subject": "x"}}}]}
+    theirs: Observations = {"a": [{"json": {"state": {"messages": 1}, "mirror": {"active": -1}}}]}
+    assert corrected(ours, theirs, 0, killed=False) == {
+        "a": [{"json": {"state": {"messages": 1}, "mirror": {"active": 0, "filter_subject": "x"}}}]
+    }

@@ -68,7 +68,20 @@ def _corrected(mine: Json, described: Json, tolerance: int, *, killed: bool) -> 
     created, said = _created(mine), _created(described)
     if created is not None and said is not None and said > created + tolerance:
         return mine
+    described = _reconnected(mine, described)
     return _recovered(mine, described) if killed else described
+
+
+def _reconnected(mine: Json, described: Json) -> Json:
+    """Accept a mirror or source that has not contacted its origin yet. The stream's state shows if it never does."""
+    known, value = body_of(mine), body_of(described)
+    for name in ("mirror", "sources"):
+        status = value.get(name)
+        origins = status if isinstance(status, list) else [status]
+        is_idle = any(isinstance(each, dict) and each.get("active") == -1 for each in origins)
+        if is_idle and name in known and isinstance(described, dict):
+            described = {**described, "json": {**value, name: known[name]}}
+    return described
 
 
 def _created(described: Json) -> int | None:
