@@ -75,8 +75,8 @@ class JetStreamBounds:
 class Member(Protocol):
     """The methods that the server-wide quota calls on each account's quota."""
 
-    def reserved(self, storage: StorageKind, without: str) -> int:
-        """Return the bytes reserved by the account's streams, excluding the stream named ``without``."""
+    def reserved(self, storage: StorageKind) -> int:
+        """Return the bytes reserved by the account's streams."""
 
     def used(self, storage: StorageKind) -> int:
         """Return the number of bytes that the account stores."""
@@ -97,6 +97,7 @@ class ServerQuota:
         self.bounds = bounds
         self._is_placing = is_placing
         self._members: list[Member] = []
+        self._reserved = dict.fromkeys(_KINDS, 0)
         self._free_space: dict[StorageKind, int] = {}
         self._unmeasured = 0
         """The number of bytes that may be stored before usage is next compared with the machine's capacity."""
@@ -110,35 +111,41 @@ class ServerQuota:
     def leave(self, member: Member) -> None:
         """Remove an account's quota from the server-wide totals."""
         self._members.remove(member)
+        for storage in _KINDS:
+            self.reserve(storage, -member.reserved(storage))
+
+    def reserve(self, storage: StorageKind, size: int) -> None:
+        """Add a stream's ``max_bytes`` to the reserved bytes. A negative ``size`` releases a reservation."""
+        self._reserved[storage] += size
 
     @property
     def bounds_bytes(self) -> bool:
         """Whether a memory or storage limit is configured, which must be checked before each message is stored."""
         return self.bounds.max_memory > NO_LIMIT or self.bounds.max_storage > NO_LIMIT
 
-    def check_reserved(self, member: Member, config: StreamConfig) -> ApiError | None:
+    def check_reserved(self, config: StreamConfig, before: StreamConfig | None) -> ApiError | None:
         """Return an error if the server does not have enough space left to reserve a stream's ``max_bytes``.
 
-        A stream without ``max_bytes`` can be created if at least one byte is unreserved.
+        A stream without ``max_bytes`` can be created if at least one byte is unreserved. ``before`` is the stream's
+        current configuration, if the stream exists.
         """
         limit = self._promised_at_most(config.storage)
         if limit == NO_LIMIT or not self._is_placing:
             return None
-        promised = sum(each.reserved(config.storage, config.name if each is member else "") for each in self._members)
+        promised = self._reserved[config.storage]
+        if before is not None and before.storage is config.storage:
+            promised -= max(before.max_bytes, 0)
         wanted = config.max_bytes if config.max_bytes > 0 else 1
         if promised + wanted <= limit:
             return None
         in_memory = config.storage is StorageKind.MEMORY
         return table.MEMORY_RESOURCES_EXCEEDED if in_memory else table.STORAGE_RESOURCES_EXCEEDED
 
-    def free_space(self, kept: list[StreamConfig]) -> dict[StorageKind, int]:
-        """Return the number of bytes of each storage type that the streams in ``kept`` leave unreserved.
+    def free_space(self, promised: dict[StorageKind, int]) -> dict[StorageKind, int]:
+        """Return the number of bytes of each storage type that the reservations ``promised`` leave free.
 
         The result is ``NO_LIMIT`` for a storage type that has no limit.
         """
-        promised = dict.fromkeys(_KINDS, 0)
-        for config in kept:
-            promised[config.storage] += max(config.max_bytes, 0)
         bounds = {storage: self._promised_at_most(storage) for storage in _KINDS}
         return {kind: bound if bound == NO_LIMIT else max(0, bound - promised[kind]) for kind, bound in bounds.items()}
 
@@ -150,7 +157,7 @@ class ServerQuota:
         """
         limit = self._limit(storage)
         if limit == NO_LIMIT:
-            return self._fills_machine(storage)
+            return self._unmeasured <= 0 and self._fills_machine(storage)
         free_space = self._free_space.get(storage, -1)
         if free_space < 0:
             free_space = min(limit - self._used(storage), limit // _STEPS)

@@ -7,7 +7,7 @@ already accepted.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final, final
 
 from refjs.account.account import Account
@@ -15,6 +15,7 @@ from refjs.account.config import NO_LIMIT, JetStreamLimits
 from refjs.engine.server_quota import ServerQuota
 from refjs.errors import table
 from refjs.errors.table import ApiError
+from refjs.jetstream.stream_totals import Reservations, StoredBytes
 from refjs.types.config import StorageKind, StreamConfig
 
 if TYPE_CHECKING:
@@ -32,20 +33,19 @@ _NO_TIER: Final = JetStreamLimits(0, 0, 0, 0, 0, 0, 0)
 class AccountQuota:
     """The JetStream limits of one account, combined with the server-wide limits.
 
-    The ``kept`` callback returns the account's streams that are hosted on this server.
+    ``hosted`` returns the local replica of one of the account's streams, or None if this server has no replica or is
+    still restoring it. The storage used by an unfinished restore is counted separately.
     """
 
-    def __init__(
-        self,
-        account: Account,
-        kept: Callable[[], Iterable[Stream]],
-        configs: dict[str, StreamConfig],
-        server: ServerQuota,
-    ) -> None:
+    def __init__(self, account: Account, hosted: Callable[[str], Stream | None], server: ServerQuota) -> None:
         self._account = account
-        self._kept = kept
-        self._configs = configs
+        self._hosted = hosted
         self._server = server
+        self.assigned = Reservations()
+        """The account's streams. Change them only through ``assign`` and ``remove``."""
+        self.proposed = Reservations()
+        """The new streams that this server has proposed but that are not committed yet."""
+        self._stored = StoredBytes(self.assigned.configs, hosted)
         self.limits_bytes = False
         """Whether the account has a limit on the bytes that it stores."""
         self.bounds_bytes = False
@@ -69,31 +69,60 @@ class AccountQuota:
     def refresh(self) -> None:
         """Reload the limits from the account's configuration."""
         self._tiers = dict(self._account.config.jetstream_tiers)
-        self.limits_bytes = any(
-            max(each.max_memory, each.max_storage) > NO_LIMIT for each in self._tiers.values() or [self._limits]
+        was_limited, self.limits_bytes = (
+            self.limits_bytes,
+            any(max(each.max_memory, each.max_storage) > NO_LIMIT for each in self._tiers.values() or [self._limits]),
         )
+        if self.limits_bytes and not was_limited:  # Changes are not tracked without a limit.
+            self._stored = StoredBytes(self.assigned.configs, self._hosted)
         self.bounds_bytes = self.limits_bytes or self._server.bounds_bytes
         self.is_watched = self.bounds_bytes or self._server.is_bounded
 
     # -- streams --------------------------------------------------------------------------------------------------
 
-    def check_new(self, config: StreamConfig, streams: dict[str, StreamConfig]) -> ApiError | None:
-        """Return an error if the account's limits do not allow a new stream in addition to ``streams``.
+    def assign(self, config: StreamConfig) -> None:
+        """Count a new or updated stream."""
+        self._release(config.name)
+        self.assigned.put(config)
+        self._server.reserve(config.storage, max(config.max_bytes, 0))
 
-        The account's limits are checked even if a stream with the requested name already exists.
+    def remove(self, name: str) -> None:
+        """Stop counting a deleted stream."""
+        self._release(name)
+        self.assigned.drop(name)
+
+    def _release(self, name: str) -> None:
+        known = self.assigned.configs.get(name)
+        if known is not None:
+            self._server.reserve(known.storage, -max(known.max_bytes, 0))
+        self.note_change(name)
+
+    def note_change(self, name: str) -> None:
+        """Record that a stream's size or its local replica may change before the next limit check."""
+        if self.limits_bytes:
+            self._stored.changed[name] = None
+
+    def check_new(self, config: StreamConfig, *, with_proposed: bool = False) -> ApiError | None:
+        """Return an error if the account's limits do not allow a new stream.
+
+        The account's limits are checked even if a stream with the requested name already exists. If ``with_proposed``
+        is set, the proposed streams count toward the limits too.
         """
-        return self.check_capacity(config, streams) or self.check_size(config)
+        return self.check_capacity(config, with_proposed=with_proposed) or self.check_size(config)
 
-    def check_capacity(self, config: StreamConfig, streams: dict[str, StreamConfig]) -> ApiError | None:
+    def check_capacity(self, config: StreamConfig, *, with_proposed: bool = False) -> ApiError | None:
         """Make those checks of ``check_new`` that precede the validation of the configuration (CFG-JS-003)."""
         if self._tiers and tier_name(config.num_replicas) not in self._tiers:
             return table.NO_LIMITS
         limits = self._limits_of(config.num_replicas)
-        if config.name not in streams and NO_LIMIT < limits.max_streams <= len(self._of_tier(config, streams)):
+        sets = [self.assigned, self.proposed] if with_proposed else [self.assigned]
+        is_new = not any(config.name in each.configs for each in sets)
+        count = sum(each.counts.get(config.num_replicas, 0) if self._tiers else len(each.configs) for each in sets)
+        if is_new and NO_LIMIT < limits.max_streams <= count:
             return table.MAXIMUM_STREAMS_LIMIT
         refused = self._check_consumers(config)
         if refused is None and not (limits.max_bytes_required and config.max_bytes <= 0):
-            return self.check_reserved(config, streams)
+            return self.check_reserved(config, with_proposed=with_proposed)
         return refused
 
     def check_stream(self, config: StreamConfig) -> ApiError | None:
@@ -120,18 +149,17 @@ class AccountQuota:
         """Cap the duplicate window at the server's limit, or return an error if the requested window is longer."""
         return self._server.check_window(config, asked.duplicate_window)
 
-    def check_reserved(self, config: StreamConfig, streams: dict[str, StreamConfig]) -> ApiError | None:
+    def check_reserved(self, config: StreamConfig, *, with_proposed: bool = False) -> ApiError | None:
         """Return an error if the account or the server has too little free space to reserve a stream's ``max_bytes``.
 
         A stream without a ``max_bytes`` limit needs one free byte.
         """
         limit = _bytes(self._limits_of(config.num_replicas), config.storage)
-        peers = self._of_tier(config, streams)
-        others = [each for name, each in peers.items() if name != config.name and each.storage is config.storage]
-        reserved = sum(max(each.max_bytes, 0) * self._copies(each) for each in others)
+        sets = [self.assigned, self.proposed] if with_proposed else [self.assigned]
+        reserved = sum(self._counted(each.reserved.by_replicas(config.storage, config.name), config) for each in sets)
         wanted = config.max_bytes * self._copies(config) if config.max_bytes > 0 else 1
         if limit == NO_LIMIT or reserved + wanted <= limit:
-            return self._server.check_reserved(self, config)
+            return self._server.check_reserved(config, self.assigned.configs.get(config.name))
         in_memory = config.storage is StorageKind.MEMORY
         return table.MEMORY_RESOURCES_EXCEEDED if in_memory else table.STORAGE_RESOURCES_EXCEEDED
 
@@ -139,22 +167,22 @@ class AccountQuota:
         """Return how many replicas of a stream count toward the account's limit. With tiered limits, only one does."""
         return 1 if self._tiers else max(config.num_replicas, 1)
 
-    def _of_tier(self, config: StreamConfig, streams: dict[str, StreamConfig]) -> dict[str, StreamConfig]:
-        """Return the streams that are in the same limits tier as a stream with the configuration ``config``."""
-        if not self._tiers:
-            return streams
-        return {name: each for name, each in streams.items() if each.num_replicas == config.num_replicas}
+    def _counted(self, sizes: dict[int, int], config: StreamConfig) -> int:
+        """Return the bytes that count toward the limit for ``config``. ``sizes`` holds bytes by replica count."""
+        if self._tiers:
+            return sizes.get(config.num_replicas, 0)
+        return sum(size * max(replicas, 1) for replicas, size in sizes.items())
 
     # -- usage for server-wide limits -------------------------------------------------------------------------------
 
-    def reserved(self, storage: StorageKind, without: str) -> int:
-        """Return the number of bytes reserved by all of the account's streams except the stream named ``without``."""
-        others = [each for name, each in self._configs.items() if name != without and each.storage is storage]
-        return sum(max(each.max_bytes, 0) for each in others)
+    def reserved(self, storage: StorageKind) -> int:
+        """Return the number of bytes that the account's streams reserve."""
+        return self.assigned.reserved.total(storage)
 
     def used(self, storage: StorageKind) -> int:
         """Return the number of bytes that the account stores on this server in the given storage type."""
-        return sum(stream.store.bytes for stream in self._kept() if stream.store.storage is storage)
+        streams = [self._hosted(name) for name in self.assigned.configs]
+        return sum(each.store.bytes for each in streams if each is not None and each.store.storage is storage)
 
     # -- messages -------------------------------------------------------------------------------------------------
 
@@ -166,22 +194,10 @@ class AccountQuota:
         limit = _bytes(self._limits_of(config.num_replicas), config.storage)
         if limit == NO_LIMIT:
             return False
-        used = size * self._copies(config)
-        remote = self._account.remote.stream_bytes
-        hosted: set[str] = set()
-        for stream in self._kept():
-            used += stream.store.bytes * self._weight(stream.config, config)
-            if remote:
-                hosted.add(stream.config.name)
-        for name, stored in remote.items():
-            if name not in hosted and name in self._configs:
-                used += stored * self._weight(self._configs[name], config)
-        return used > limit
-
-    def _weight(self, other: StreamConfig, config: StreamConfig) -> int:
-        """Return how often a byte of the stream ``other`` counts toward the limit that applies to ``config``."""
-        is_other_tier = bool(self._tiers) and other.num_replicas != config.num_replicas
-        return 0 if is_other_tier or other.storage is not config.storage else self._copies(other)
+        if not self.limits_bytes:  # The account has no tier for this stream, so it may store nothing.
+            return size > 0
+        stored = self._stored.measure(self._account.remote.stream_bytes).by_replicas(config.storage)
+        return self._counted(stored, config) + size * self._copies(config) > limit
 
     def is_due(self, size: int) -> bool:
         """Return whether the storage limits must be checked before storing a message body of ``size`` bytes."""
@@ -216,6 +232,16 @@ class AccountQuota:
         return self._server.bounds.max_request_batch
 
     # -- queries --------------------------------------------------------------------------------------------------
+
+    def check_invariants(self) -> None:
+        """Assert that the running total of stored bytes equals a fresh count."""
+        if self.limits_bytes:
+            reported = self._account.remote.stream_bytes
+            kept, fresh = (
+                self._stored.measure(reported),
+                StoredBytes(self.assigned.configs, self._hosted).measure(reported),
+            )
+            assert all(kept.by_replicas(storage) == fresh.by_replicas(storage) for storage in StorageKind)
 
     def shown(self) -> AccountLimitsInfo:
         """Return the account's limits for the ``$JS.API.INFO`` response (STR-API-020)."""

@@ -453,7 +453,8 @@ class Replica:
         self._unindex(consumer)
         self._strayed.pop(name, None)
         self.late_counts.forget(consumer)
-        retention.consumer_deleted(self.stream, self.without(name), was_last=not self.consumers)
+        if self.stream.config.retention is Retention.INTEREST:  # ``without`` visits every consumer.
+            retention.consumer_deleted(self.stream, self.without(name), was_last=not self.consumers)
         self._notify_removed()
         return ConsumerGone(found=True)
 
@@ -496,6 +497,11 @@ class Replica:
             return ()
         consumers = self._interest.match(subject)
         return consumers if len(consumers) < 2 else tuple(dict.fromkeys(consumers))  # noqa: PLR2004
+
+    def overlapping(self, filters: list[Subject]) -> list[Consumer]:
+        """Return the consumers that share a subject with ``filters``. An empty list of filters selects all."""
+        found = [each for pattern in filters or _EVERYTHING for each in self._interest.items_colliding(pattern)]
+        return list(dict.fromkeys(found))
 
     def without(self, name: str) -> retention.Interested:
         """Return a function that lists the consumers interested in a subject, excluding the consumer ``name``.

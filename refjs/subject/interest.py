@@ -200,6 +200,10 @@ class Interest(Generic[T]):
         found.extend(node.pattern for node in level if node.items)
         return found
 
+    def items_colliding(self, pattern: Subject) -> list[T]:
+        """Return the items of the patterns that overlap ``pattern``. An item appears once for each such pattern."""
+        return [item for each in self.patterns_colliding(pattern) for item in self._ends[each].items]
+
     def find(self, literal: Subject) -> tuple[tuple[T, ...], int]:
         """Match the subject ``literal`` without using the cache, for callers that keep their own cache.
 

@@ -11,8 +11,9 @@ from refjs.account.account import Account
 from refjs.engine.server_quota import ServerQuota
 from refjs.jetstream.account_quota import AccountQuota
 from refjs.jetstream.api.request_order import RequestOrder
+from refjs.jetstream.stream_totals import Reservations
 from refjs.replica.metadata_entries import AssignStream
-from refjs.subject.grammar import collides
+from refjs.subject.grammar import collides, is_valid_pattern
 from refjs.subject.interest import Interest
 from refjs.types.config import StreamConfig
 from refjs.types.rng import Rng
@@ -31,19 +32,20 @@ class AccountStreams:
     def __init__(self, account: Account, server: ServerQuota) -> None:
         self.account = account
         self.assignments: dict[str, AssignStream] = {}
-        self.configs: dict[str, StreamConfig] = {}
-        self.coming: dict[str, StreamConfig] = {}
-        """The configurations of new streams that this server has proposed but that are not committed yet.
-
-        A proposed stream already counts toward the account's limits.
-        """
+        self.quota = AccountQuota(account, self._hosted, server)
+        self.configs = self.quota.assigned.configs
         self.updates: dict[str, deque[Callable[[], None]]] = {}
         """The update requests that are waiting for an earlier change to the same stream to be committed, by stream
         name.
         """
         self._captured: Interest[str] = Interest()
         self.hosts: dict[str, StreamHost] = {}
-        self.quota = AccountQuota(account, self._kept, self.configs, server)
+        """The local replicas by stream name. Change them only through ``add_host`` and ``drop_host``."""
+        self.hosted = Reservations()
+        """The streams that have a replica on this server."""
+        self.by_group: dict[str, AssignStream] = {}
+        self._mirrors: dict[str, dict[str, None]] = {}
+        """The names of the account's mirrors, by the name of the stream that they mirror."""
         self.offline: dict[str, str] = {}
         """The reason why each offline stream on this server cannot be served, by stream name (STR-CFG-038)."""
         self.offline_consumers: dict[tuple[str, str], str] = {}
@@ -61,11 +63,27 @@ class AccountStreams:
 
     def assign(self, assignment: AssignStream, config: StreamConfig) -> None:
         """Record a new or updated stream assignment and its configuration."""
-        self._release(assignment.name)
-        self.assignments[assignment.name] = assignment
-        self.configs[assignment.name] = config
+        self._release(assignment.name, _origin(config))
+        self.assignments[assignment.name] = self.by_group[assignment.group] = assignment
+        self.quota.assign(config)
+        if assignment.name in self.hosts:
+            self.hosted.put(config)
+        if _origin(config):
+            self._mirrors.setdefault(_origin(config), {})[assignment.name] = None
         for subject in config.subjects:
             self._captured.insert(subject.encode(), assignment.name)
+
+    def add_host(self, host: StreamHost) -> None:
+        """Record the local replica of an assigned stream."""
+        self.hosts[host.name] = host
+        self.hosted.put(self.configs[host.name])
+        self.quota.note_change(host.name)
+
+    def drop_host(self, name: str) -> StreamHost | None:
+        """Forget the local replica of a stream and return it, or return None if there is none."""
+        self.hosted.drop(name)
+        self.quota.note_change(name)
+        return self.hosts.pop(name, None)
 
     def new_group(self, name: str, rng: Rng) -> str:
         """Generate a unique name for a stream's Raft group. The group name is a valid file name on any file system."""
@@ -74,18 +92,26 @@ class AccountStreams:
 
     def remove(self, name: str) -> AssignStream | None:
         """Remove a stream from the account and return its assignment, or None if the stream is unknown."""
-        self._release(name)
+        self._release(name, "")
         self.offline.pop(name, None)
         for key in [key for key in self.offline_consumers if key[0] == name]:
             del self.offline_consumers[key]
-        self.configs.pop(name, None)
+        self.quota.remove(name)
         return self.assignments.pop(name, None)
 
-    def _release(self, name: str) -> None:
+    def _release(self, name: str, new_origin: str) -> None:
+        """Remove a stream from the indexes. A mirror keeps its position if it continues to mirror ``new_origin``."""
         config = self.configs.get(name)
-        if config is not None:
-            for subject in config.subjects:
-                self._captured.remove(subject.encode(), name)
+        if config is None:
+            return
+        del self.by_group[self.assignments[name].group]
+        for subject in config.subjects:
+            self._captured.remove(subject.encode(), name)
+        origin = _origin(config)
+        if origin and origin != new_origin:
+            del self._mirrors[origin][name]
+            if not self._mirrors[origin]:
+                del self._mirrors[origin]
 
     def go_on(self, name: str, waiting: deque[Callable[[], None]]) -> None:
         """Run the queued updates of a stream in order, stopping when an update proposes another change."""
@@ -97,13 +123,9 @@ class AccountStreams:
     def forget_proposals(self) -> int:
         """Discard all uncommitted proposals, and return the number of queued updates that were dropped with them."""
         late = sum([len(waiting) for waiting in self.updates.values()])
-        self.coming.clear()
+        self.quota.proposed.clear()
         self.updates.clear()
         return late
-
-    def expected(self) -> dict[str, StreamConfig]:
-        """Return the configurations of all streams, including new streams that are proposed but not yet committed."""
-        return {**self.coming, **self.configs} if self.coming else self.configs
 
     def overlaps(self, config: StreamConfig) -> bool:
         """Return whether the subjects in ``config`` overlap with the subjects of another stream (STR-CRT-005)."""
@@ -118,6 +140,8 @@ class AccountStreams:
         An empty ``subject`` matches every stream.
         """
         wanted = subject.encode()
+        if is_valid_pattern(wanted):
+            return sorted(dict.fromkeys(self._captured.items_colliding(wanted)))
         return sorted(
             name
             for name, config in self.configs.items()
@@ -126,23 +150,22 @@ class AccountStreams:
 
     def alternates(self, name: str) -> list[str]:
         """Return the names of a stream and its mirrors, or an empty list if the stream has no mirrors (STR-INF-014)."""
-        mirrors = [
-            each.name
-            for each in self.configs.values()
-            if each.mirror is not None and each.mirror.name == name and each.mirror.external is None
-        ]
+        mirrors = self._mirrors.get(name)
         return [name, *mirrors] if mirrors else []
 
-    def _kept(self) -> list[Stream]:
-        """Return the streams hosted on this server, excluding streams that are still being restored from a backup.
-
-        The storage used by an unfinished restore is counted separately.
-        """
-        return [host.replica.stream for host in self.hosts.values() if host.restoring is None]
+    def _hosted(self, name: str) -> Stream | None:
+        """Return the local replica of a stream, unless it is still being restored from a backup."""
+        host = self.hosts.get(name)
+        return None if host is None or host.restoring is not None else host.replica.stream
 
     def consumers(self) -> int:
         """Return the number of consumers that the account has on this server."""
         return sum(len(host.replica.consumers) for host in self.hosts.values())
+
+
+def _origin(config: StreamConfig) -> str:
+    """Return the name of the stream in the same account that ``config`` mirrors, or an empty string."""
+    return config.mirror.name if config.mirror is not None and config.mirror.external is None else ""
 
 
 def legible(name: str) -> str:

@@ -91,7 +91,7 @@ class BackupApi:
     def _assign(self, request: ApiRequest, config: StreamConfig, upload: Upload) -> None:
         """Assign the stream to a new Raft group, whose leader receives the backup from the client (STR-RST-004)."""
         streams, engine = self._streams, self._engine
-        refused = streams.quota.check_new(config, streams.configs)
+        refused = streams.quota.check_new(config)
         chosen = refused or engine.logs.choose(config, [])
         if isinstance(chosen, ApiError):
             request.refuse(chosen)

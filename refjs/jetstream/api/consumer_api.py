@@ -148,7 +148,7 @@ class ConsumerApi:
         others: list[list[str]] = []
         # Only a work queue stream restricts overlapping consumer filters.
         if stream_config.retention is Retention.WORK_QUEUE:
-            consumers = stream.replica.consumers.values()
+            consumers = stream.replica.overlapping([each.encode() for each in rules.filters_of(config)])
             others = [
                 rules.filters_of(other.config)
                 for other in consumers

@@ -206,7 +206,8 @@ class JetStream(AccountWatcher):
             if index and done is not None:
                 self._waiting[index] = done
                 if isinstance(entry, AssignStream) and entry.account in self.streams:
-                    self.streams[entry.account].coming[entry.name] = decode_stream_config(entry.config)
+                    if entry.name not in self.streams[entry.account].configs:
+                        self.streams[entry.account].quota.proposed.put(decode_stream_config(entry.config))
                 elif isinstance(entry, ReassignStream) and entry.basis and entry.account in self.streams:
                     self.streams[entry.account].updates.setdefault(entry.name, deque())
             if index:
@@ -235,7 +236,7 @@ class JetStream(AccountWatcher):
                 account = self.streams.get(entry.account)
                 late = None if account is None else account.updates.pop(entry.name, None)
                 if account is not None:
-                    account.coming.pop(entry.name, None)
+                    account.quota.proposed.drop(entry.name)
                 done = self._waiting.pop(index, None)
                 if done is not None:
                     done(refused)
@@ -436,7 +437,7 @@ class JetStream(AccountWatcher):
             host.assignment, host.quota = assignment, streams.quota
             # The stream's assignment may have changed while JetStream was disabled for the account.
             self._engine.logs.follow(assignment)
-        streams.hosts[assignment.name] = host
+        streams.add_host(host)
         self._groups[assignment.group] = host
         reason = self._why_offline(streams, config, host)
         if host.log.fault:
@@ -491,7 +492,7 @@ class JetStream(AccountWatcher):
 
     def _forget(self, streams: AccountStreams, host: StreamHost) -> None:
         """Remove the local replica of a stream that has moved to other servers."""
-        del streams.hosts[host.name]
+        streams.drop_host(host.name)
         del self._groups[host.assignment.group]
         streams.offline.pop(host.name, None)
         host.leave()
@@ -524,7 +525,7 @@ class JetStream(AccountWatcher):
             return table.STREAM_NOT_FOUND
         streams.remove(entry.name)
         self._engine.logs.count_assignment(known, -1)
-        host = streams.hosts.pop(entry.name, None)
+        host = streams.drop_host(entry.name)
         if host is not None:
             del self._groups[host.assignment.group]
             host.delete()
@@ -536,8 +537,8 @@ class JetStream(AccountWatcher):
 
     def free_space(self) -> dict[StorageKind, int]:
         """Return the bytes available for new streams in each storage type, using ``NO_LIMIT`` for unlimited storage."""
-        hosts = [host for streams in self.streams.values() for host in streams.hosts.values()]
-        return self._quota.free_space([host.replica.stream.config for host in hosts])
+        hosted = [streams.hosted.reserved for streams in self.streams.values()]
+        return self._quota.free_space({kind: sum(each.total(kind) for each in hosted) for kind in StorageKind})
 
     def know(self, account: str, about: str) -> list[tuple[str, bytes]]:
         """Answer the metadata leader's query ``about`` for each stream of ``account`` that this server leads."""
@@ -558,11 +559,15 @@ class JetStream(AccountWatcher):
 
     def assignment_of(self, group: str) -> AssignStream | None:
         """Return the stream assignment for a group name, whether or not this server hosts the stream."""
-        return next((each for each in self.assignments() if each.group == group), None)
+        for streams in self.streams.values():
+            if group in streams.by_group:
+                return streams.by_group[group]
+        return next((each for each in self._dormant.values() if each.group == group), None)
 
     def check_invariants(self) -> None:
         """Assert the invariants of every stream hosted on this server."""
         for streams in self.streams.values():
+            streams.quota.check_invariants()
             for host in streams.hosts.values():
                 host.check_invariants()
 

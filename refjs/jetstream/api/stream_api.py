@@ -61,7 +61,7 @@ class StreamApi:
             return
         known = self._streams.assignments.get(config.name)
         is_taken = known is not None and known.config != encode_config(config)
-        refused = self._streams.quota.check_new(config, self._streams.expected())
+        refused = self._streams.quota.check_new(config, with_proposed=True)
         if (
             not self._engine.cluster_view.is_standalone
         ):  # A cluster makes the same checks in another order (STR-CRT-004).
@@ -94,7 +94,7 @@ class StreamApi:
             request.refuse(config)
         elif reason := self._streams.offline.get(config.name):
             request.refuse(table.STREAM_OFFLINE_REASON.filled(reason))
-        elif refused := self._streams.quota.check_reserved(config, self._streams.configs):
+        elif refused := self._streams.quota.check_reserved(config):
             request.refuse(refused)
         elif violators is None and config.consumer_limits != ConsumerLimits():
             self._ask_for_violators(request, config)
@@ -124,7 +124,7 @@ class StreamApi:
         config = refused or rules.with_defaults(asked.config, profile, pedantic=asked.pedantic, others=others)
         if isinstance(config, ApiError):
             if refused is None and self._engine.cluster_view.is_standalone:
-                return self._streams.quota.check_capacity(asked.config, self._streams.expected()) or config
+                return self._streams.quota.check_capacity(asked.config) or config
             return config
         return self._streams.quota.check_window(config, asked.config) or self._check_peers(config) or config
 

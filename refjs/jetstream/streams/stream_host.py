@@ -158,6 +158,7 @@ class StreamHost(SweptStream):
             self.replica.finish_counts()
             self.leading = True
             self.restoring = begin_restore(self.engine, self.account, self.quota, self)
+            self.quota.note_change(self.name)
             if self.restoring is None:
                 self._start_serving()
 
@@ -200,6 +201,7 @@ class StreamHost(SweptStream):
     def stop_serving(self) -> None:
         """Stop serving clients, because this replica is no longer the leader or the stream was removed."""
         self.leading = False
+        self.quota.note_change(self.name)
         self.replica.stream.store.finish_removals()
         if self.restoring is not None:
             self.restoring.stop()
@@ -435,7 +437,7 @@ class StreamHost(SweptStream):
 
     # -- applying -----------------------------------------------------------------------------------------------
 
-    def drain(self) -> None:
+    def drain(self) -> None:  # noqa: C901, PLR0912 - a helper would cost a call per message
         """Apply the newly committed entries and reply to the clients that are waiting for them."""
         committed, observer = self.log.take_committed(), self.engine.router.observer
         if self.leading and not self.log.leads():
@@ -446,6 +448,8 @@ class StreamHost(SweptStream):
                 self._acks.forget()
         while committed:
             for index, entry in committed:
+                if self.quota.limits_bytes:
+                    self.quota.note_change(self.name)
                 outcome = (
                     self.replica.apply(entry)
                     if observer is None
@@ -510,6 +514,7 @@ class StreamHost(SweptStream):
         if self.restoring is not None:
             self.restoring.stop()
             self.restoring = None
+            self.quota.note_change(self.name)
             self._start_serving()
         elif entry.revision >= self.assignment.revision:
             self._pending_answers.flush(leading=self.leading)

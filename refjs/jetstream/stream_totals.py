@@ -1,0 +1,117 @@
+"""Running totals over an account's streams, which keep the cost of a limit check independent of the number of streams.
+
+``account_quota`` states the rules. This module only adds up their inputs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import TYPE_CHECKING, final
+
+from refjs.types.config import StorageKind, StreamConfig
+
+if TYPE_CHECKING:
+    from refjs.stream.stream import Stream
+
+
+@final
+class ByteTotals:
+    """A number of bytes for each stream, summed by storage type and replica count."""
+
+    def __init__(self) -> None:
+        self._streams: dict[str, tuple[StorageKind, int, int]] = {}
+        self._sums: dict[tuple[StorageKind, int], int] = {}
+
+    def put(self, name: str, config: StreamConfig, size: int) -> None:
+        """Set the bytes of a stream."""
+        self.drop(name)
+        if size:
+            key = config.storage, config.num_replicas
+            self._streams[name] = config.storage, config.num_replicas, size
+            self._sums[key] = self._sums.get(key, 0) + size
+
+    def drop(self, name: str) -> None:
+        """Stop counting a stream."""
+        known = self._streams.pop(name, None)
+        if known is not None:
+            self._sums[known[0], known[1]] -= known[2]
+
+    def by_replicas(self, storage: StorageKind, without: str = "") -> dict[int, int]:
+        """Return the bytes of one storage type for each replica count, leaving out the stream ``without``."""
+        sums = {key[1]: size for key, size in self._sums.items() if key[0] is storage}
+        known = self._streams.get(without)
+        if known is not None and known[0] is storage:
+            sums[known[1]] -= known[2]
+        return {replicas: size for replicas, size in sums.items() if size}
+
+    def total(self, storage: StorageKind) -> int:
+        """Return the bytes of one storage type, counting each stream once."""
+        return sum(self.by_replicas(storage).values())
+
+
+@final
+class Reservations:
+    """A set of stream configurations, with the number of streams and the bytes that their ``max_bytes`` reserve."""
+
+    def __init__(self) -> None:
+        self.configs: dict[str, StreamConfig] = {}
+        """The configurations by stream name. Change them only through ``put`` and ``drop``."""
+        self.counts: dict[int, int] = {}
+        """The number of streams for each replica count."""
+        self.reserved = ByteTotals()
+
+    def put(self, config: StreamConfig) -> None:
+        """Add a stream or replace its configuration."""
+        self._count(self.configs.get(config.name), -1)
+        self._count(config, 1)
+        self.configs[config.name] = config
+        self.reserved.put(config.name, config, max(config.max_bytes, 0))
+
+    def drop(self, name: str) -> None:
+        """Remove a stream if it is in the set."""
+        self._count(self.configs.pop(name, None), -1)
+        self.reserved.drop(name)
+
+    def clear(self) -> None:
+        """Remove all streams."""
+        for name in list(self.configs):
+            self.drop(name)
+
+    def _count(self, config: StreamConfig | None, delta: int) -> None:
+        if config is not None:
+            self.counts[config.num_replicas] = self.counts.get(config.num_replicas, 0) + delta
+
+
+@final
+class StoredBytes:
+    """The bytes that an account's streams hold in the whole cluster. Only changed streams are measured again.
+
+    ``hosted`` returns the local replica of a stream, or None if there is none or it is still being restored.
+    """
+
+    def __init__(self, configs: dict[str, StreamConfig], hosted: Callable[[str], Stream | None]) -> None:
+        self.changed: dict[str, None] = dict.fromkeys(configs)
+        """The names of the streams whose size, configuration or location may have changed."""
+        self._configs = configs
+        self._hosted = hosted
+        self._reported: dict[str, int] = {}
+        self._totals = ByteTotals()
+
+    def measure(self, reported: dict[str, int]) -> ByteTotals:
+        """Return the current totals.
+
+        ``reported`` holds the sizes that other servers have reported. A new report must be a new dictionary.
+        """
+        if reported is not self._reported:
+            self.changed.update(dict.fromkeys([*self._reported, *reported]))
+            self._reported = reported
+        changed, self.changed = self.changed, {}
+        for name in changed:
+            stream = self._hosted(name)
+            if stream is not None:
+                self._totals.put(name, stream.config, stream.store.bytes)
+            elif name in self._configs:
+                self._totals.put(name, self._configs[name], reported.get(name, 0))
+            else:
+                self._totals.drop(name)
+        return self._totals

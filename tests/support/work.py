@@ -1,0 +1,39 @@
+"""Measures work as the number of executed lines of refjs, which does not depend on the machine or its load."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+from pathlib import Path
+from types import FrameType
+from typing import Any, Final
+
+import refjs
+from refjs.storage import memory
+
+_PACKAGE: Final = str(Path(refjs.__file__).parent)
+
+
+def lines_run(action: Callable[[], object]) -> int:
+    """Return how many lines of refjs ``action`` executes. Each iteration of a loop or comprehension counts.
+
+    ``MemoryDisk`` is left out, because it stands for the file system.
+    """
+    count = 0
+
+    def on_line(_frame: FrameType, _event: str, _argument: object) -> Any:  # noqa: ANN401 - a trace function
+        nonlocal count
+        count += 1
+        return on_line
+
+    def on_call(frame: FrameType, _event: str, _argument: object) -> Any:  # noqa: ANN401 - a trace function
+        file = frame.f_code.co_filename
+        return on_line if file.startswith(_PACKAGE) and file != memory.__file__ else None
+
+    before = sys.gettrace()
+    sys.settrace(on_call)
+    try:
+        action()
+    finally:
+        sys.settrace(before)
+    return count
