@@ -80,6 +80,9 @@ class AppHost:
         with ExitStack() as stack:
             self._set_clock = stack.enter_context(isolated(self._loop, self._world.seed, self._refuse))
             stack.enter_context(_captured_output(self._loop, self._said, self.raised))
+            stack.enter_context(warnings.catch_warnings())
+            # A client may abandon a connection after a fault. A simulated connection holds no resource.
+            warnings.filterwarnings("ignore", "unclosed <StreamWriter", ResourceWarning)
             stack.callback(self._dispose)
             yield
             deadline = self._world.now + PATIENCE_NS

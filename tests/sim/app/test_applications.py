@@ -90,6 +90,12 @@ def test_a_saved_failure_replays_in_another_process(tmp_path: Path, capsys: pyte
     assert "identical" in replayed.stdout
 
 
+def test_an_abandoned_connection_causes_no_warning(tmp_path: Path, recwarn: pytest.WarningsRecorder) -> None:
+    """nats-py abandons a connection if the server closes it during the handshake, but no real socket is left open."""
+    assert calm(application(tmp_path, "await asyncio.open_connection('n1', 4222)")).outcome == "returned"
+    assert [str(each.message) for each in recwarn] == []
+
+
 def test_clocks_randomness_and_executors_are_virtual(tmp_path: Path) -> None:
     """Every clock follows simulated time, and random values depend only on the seed."""
     name = application(
