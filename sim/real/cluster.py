@@ -5,8 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 from typing import Final, final
 
+from refjs.errors import table
 from refjs.raft.messages import Members
 from refjs.testing.sockets import LOOPBACK
+from refjs.types.peer_id import peer_id
 from refjs.types.units import ServerId
 from sim.clients.application import Application
 from sim.clients.real_time import Live, LiveLine
@@ -46,6 +48,7 @@ class RealCluster:
         """The processes that are being decommissioned, by server name and generation."""
         self._backends = {name: [name] for name in fleet.setup.server_names}
         """The servers behind each address that clients connect to, in round-robin order."""
+        self._unknown_by_name: set[str] = set()
         self._lines: list[LiveLine] = []
         self._is_over = False
 
@@ -154,9 +157,18 @@ class RealCluster:
                 backends.remove(server)
 
     def ask(self, request: str, body: dict[str, object], heard: Callable[[Reply], None]) -> None:
-        """Send an API request as the operator."""
+        """Send an API request as the operator.
+
+        A restarted nats-server does not know the name of a peer that has been down since. If it therefore refuses to
+        remove that peer, the next request also gives the peer's ID.
+        """
+        peer = str(body.get("peer")) if request == "SERVER.REMOVE" else ""
+        if peer in self._unknown_by_name:
+            body = body | {"peer_id": peer_id(peer)}
 
         def note(reply: Reply) -> None:
+            if peer and reply.error == table.CLUSTER_SERVER_NOT_MEMBER.text:
+                self._unknown_by_name.add(peer)
             if self.refusals.get(request) != "":
                 self.refusals[request] = "" if reply.outcome is Outcome.OK else reply.error
             heard(reply)

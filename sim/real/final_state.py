@@ -68,13 +68,15 @@ class FinalState:
         for name in sorted(names):
             self._ask_about(name)
         self._session.crash()
-        for attempt in range(1, _ATTEMPTS + 1):
-            with self._fleet.relay.severed():
-                held, copies = self._read_replicas()
+        with self._fleet.relay.severed():
+            held, copies = self._read_replicas()
+        for _ in range(_ATTEMPTS - 1):
             states = {(stream, (each.last_seq, each.digest)) for (_, stream), each in copies.items() if each}
-            if attempt == _ATTEMPTS or len(states) == len(dict(states)):
+            if len(states) == len(dict(states)):
                 break
             self._live.run_until(self._live.now + _SETTLE_NS)
+            with self._fleet.relay.severed():
+                held, copies = self._read_replicas()
         placed = [Placed(self._at, name, self._placement(name)) for name in self._infos]
         return [*self._contents(held, copies), *self._positions(held), *placed]
 

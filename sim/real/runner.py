@@ -22,7 +22,7 @@ from sim.checkers.verdict import Kind, seconds
 from sim.clients.real_time import Live
 from sim.faults import Upgrade
 from sim.histories.history import History
-from sim.histories.records import Began, Copies, Ended, Failed, Marked, Quieted
+from sim.histories.records import Began, Copies, Ended, Failed, Marked, Quieted, Record
 from sim.plans.actions import ADMINISTRATOR, AddStream, Ask, Meddle, Send, clients_of
 from sim.plans.nemesis import Nemesis
 from sim.plans.plan import BadPlanError, Plan, check
@@ -220,6 +220,14 @@ def _remarks(live: Live, fleet: Fleet, cluster: RealCluster) -> list[str]:
     return notes
 
 
+def _with_command(record: Record, setup: Setup) -> Record:
+    """Return a record, with the option that started the server in place of the release that an upgrade names."""
+    if not isinstance(record, Marked) or not record.detail.startswith("becomes "):
+        return record
+    option = "--start" if record.detail == f"becomes {setup.profile}" else "--upgrade-to"
+    return msgspec.structs.replace(record, detail=f"becomes given by {option}")
+
+
 def _record_end(live: Live, played: _Played, fleet: Fleet, cluster: RealCluster) -> None:
     end, history, streams = live.now, played.history, cluster.workload.streams
     undone, final_state = cluster.workload.undone(), FinalState(live, fleet, end)
@@ -227,7 +235,7 @@ def _record_end(live: Live, played: _Played, fleet: Fleet, cluster: RealCluster)
     for added in streams if records else ():
         if added.mirror or added.sources:
             history.add(Copies(end, added.stream, added.mirror or added.sources[0], bool(added.mirror)))
-    history.records += records
+    history.records[:] = [*(_with_command(record, fleet.setup) for record in history.records), *records]
     played.notes += final_state.notes
     if undone:
         history.add(Failed(end, "clients", tuple(undone)))
