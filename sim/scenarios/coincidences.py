@@ -12,7 +12,19 @@ from typing import Final
 from msgspec.structs import replace
 
 from refjs.types.rng import Rng
-from sim.faults import Fate, Fault, HandOver, Kill, LostDisk, Partition, Pause, PowerFailure, SlowDisk
+from sim.faults import (
+    LEADER,
+    Fate,
+    Fault,
+    HandOver,
+    Kill,
+    LostDisk,
+    Partition,
+    Pause,
+    PowerFailure,
+    SlowDisk,
+    SlowLinks,
+)
 from sim.plans.actions import AddStream, Administration, Scale, Send, Vary
 from sim.plans.plan import Plan
 from sim.scenarios.field_generator import ELECTION_MS, any_size, one
@@ -76,7 +88,7 @@ def _during_request(rng: Rng, plan: Plan) -> Plan:
     at = one(rng, _request_times(plan) or [_READY_MS]) + rng.below(_COMMIT_MS)
     if rng.below(3) == 0:
         return _with(plan, PowerFailure(at, any_size(rng, 300), _servers(plan), one(rng, tuple(Fate))))
-    return _with(plan, _failure(rng, at, one(rng, ("leader", *_servers(plan))), plan))
+    return _with(plan, _failure(rng, at, one(rng, (LEADER, *_servers(plan))), plan))
 
 
 def _late_restart(rng: Rng, plan: Plan) -> Plan:
@@ -96,6 +108,21 @@ def _recovered_leader(rng: Rng, plan: Plan) -> Plan:
     return replace(_with(plan, gone, *_hand_overs(plan, back, server)), setup=setup)
 
 
+def with_entries_in_flight(rng: Rng, plan: Plan, at: int = 0) -> Plan:
+    """Slow the leader's links and then fail it, so that its successor commits entries that it never applied."""
+    at = at or rng.between(_READY_MS, max(_READY_MS, plan.heal_ms - 2 * ELECTION_MS[1]))
+    delay = rng.between(40, 120)
+    fails = at + rng.between(3 * delay, 6 * delay)
+    return _with(plan, SlowLinks(at, fails - at, (LEADER,), delay), _failure(rng, fails, LEADER, plan))
+
+
+def with_isolated_leader(rng: Rng, plan: Plan, server: str) -> Plan:
+    """Make a server the leader of every replicated stream, and then partition it while clients can still reach it."""
+    at = rng.between(_READY_MS, _READY_MS + 200)
+    cut = Partition(at + rng.between(300, 800), ELECTION_MS[1] + rng.between(*ELECTION_MS), (server,))
+    return _with(plan, *_hand_overs(plan, at, server), cut)
+
+
 def _common_leader(rng: Rng, plan: Plan) -> Plan:
     """Make one server the leader of every stream, and then fail it, sometimes while its disk is slow."""
     server = one(rng, _servers(plan))
@@ -106,4 +133,4 @@ def _common_leader(rng: Rng, plan: Plan) -> Plan:
 
 
 _OF_ONE: Final[tuple[Callable[[Rng, Plan], Plan], ...]] = (_during_request, _late_restart)
-_OF_MANY: Final = (*_OF_ONE, _recovered_leader, _recovered_leader, _common_leader, _common_leader)
+_OF_MANY: Final = (*_OF_ONE, _recovered_leader, _recovered_leader, _common_leader, with_entries_in_flight)

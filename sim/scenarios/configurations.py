@@ -19,8 +19,8 @@ from sim.checkers.origins import RESUME_NS
 from sim.plans.actions import Action, AddConsumer, AddStream, DeleteMessages, Ids, Publish, Purge, Vary, Work
 from sim.plans.plan import Plan
 from sim.scenarios import options
-from sim.scenarios.coincidences import with_coincidence
-from sim.scenarios.field_generator import any_size, one
+from sim.scenarios.coincidences import with_coincidence, with_entries_in_flight, with_isolated_leader
+from sim.scenarios.field_generator import any_size, one, shuffled
 from sim.scenarios.options import Config, accepted_consumer, accepted_stream, merged
 from sim.scenarios.plan_generator import (
     BEGIN_MS,
@@ -36,6 +36,8 @@ from sim.world.setup import Setup, server_name
 _TAGGED: Final = 8
 """The number of servers that have the common tag, which includes the servers that may join later."""
 _ELECTED_MS: Final = 2_500
+_READY_MS: Final = BEGIN_MS + 600
+"""The time by which the publishers of a copied stream have started."""
 _STEPS: Final = 60
 
 Request = tuple[str, Config]
@@ -45,7 +47,7 @@ def generate(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
     """Generate a plan with a random workload, and with faults that coincide with the workload's events."""
     del servers
     plan = one(rng, (any_options, any_options, _copies, _neutral_options))(rng)
-    for _ in range(rng.between(1, 2)):
+    for _ in range(rng.between(1, 2) - bool(plan.faults)):
         plan = with_coincidence(rng, plan)
     for _ in range(one(rng, (0, 0, 1, 2))):
         plan = with_fault(rng, plan)
@@ -145,9 +147,9 @@ def _consumer_request(rng: Rng, config: Config, stream: StreamConfig, seq: int) 
 
 
 def _copies(rng: Rng) -> Plan:
-    """Generate a fault-free plan that mirrors or sources streams of any retention policy, with time to catch up."""
+    """Generate a plan that mirrors or sources streams of any retention policy, with time to catch up."""
     setup, heal_ms = _setup(rng, one(rng, (1, 3, 3, 3, 3))), BEGIN_MS + 5_000
-    replicas = (1, min(3, setup.servers))
+    replicas = (1, min(3, setup.servers), min(3, setup.servers))
     names = ("S1", "S2")[: one(rng, (1, 1, 1, 2))]
     actions: list[Action] = []
     for name in names:
@@ -155,16 +157,17 @@ def _copies(rng: Rng) -> Plan:
             stream_config(rng) if rng.below(4) == 0 else {"retention": one(rng, ("limits", "workqueue", "interest"))}
         )
         actions.append(AddStream(BEGIN_MS, name, one(rng, replicas), config=config))
-    kind = one(rng, ("mirror", "sources")) if len(names) == 1 else "sources"
-    sources = [_source(rng, kind, name, options.CHECKED_SOURCE_OPTIONS) for name in names]
-    copy = AddStream(BEGIN_MS, "COPY", one(rng, (*replicas, replicas[-1])), config=_copying(kind, sources))
-    actions.append(replace(copy, mirror=names[0]) if kind == "mirror" else replace(copy, sources=names))
-    # Each publisher connects to another server, so one of them can reach a leader that is partitioned.
-    for number, token in enumerate("aab", start=1):
-        name, ids = one(rng, names), one(rng, (Ids.OWN, Ids.NONE))
-        actions.append(
-            Publish(0, f"p{number}", 30, one(rng, (80, 160)), ids, stream=name, subject=f"{name.lower()}.{token}")
-        )
+    # The first copy that acknowledges a work queue's message removes it, so a work queue gets only one copy.
+    has_queue = any(isinstance(each, AddStream) and each.config.get("retention") == "workqueue" for each in actions)
+    for kind in shuffled(rng, ("mirror", "sources"))[: 1 if has_queue else 2]:
+        sources = [_source(rng, kind, name, options.CHECKED_SOURCE_OPTIONS) for name in names]
+        copy = AddStream(BEGIN_MS, kind.upper(), one(rng, replicas), config=_copying(kind, sources))
+        actions.append(replace(copy, mirror=names[0]) if kind == "mirror" else replace(copy, sources=names))
+    # The first three publishers connect to different servers, so one of them can reach a leader that is partitioned.
+    # They finish early, because a copy acknowledges a few messages only after its origin has been idle for a second.
+    for number, (token, at_ms) in enumerate((("a", 0), ("a", 0), ("b", 0), ("a", heal_ms - 500)), start=1):
+        name, ids = one(rng, (names[0], *names)), one(rng, (Ids.OWN, Ids.NONE))
+        actions.append(Publish(at_ms, f"p{number}", 14, 70, ids, stream=name, subject=f"{name.lower()}.{token}"))
     at = rng.between(BEGIN_MS, heal_ms)
     consumer = (
         AddConsumer(BEGIN_MS, "S1", "c", {"ack_wait": 500 * MILLISECOND}),
@@ -178,7 +181,23 @@ def _copies(rng: Rng) -> Plan:
         (DeleteMessages(at, any_size(rng, 40), 3, 2, "S1"),),
     )
     end_ms = heal_ms + _ELECTED_MS + RESUME_NS // MILLISECOND
-    return Plan(heal_ms, end_ms, (), (*actions, *one(rng, extras)), setup)
+    return _disturbed(rng, Plan(heal_ms, end_ms, (), (*actions, *one(rng, extras)), setup))
+
+
+def _disturbed(rng: Rng, plan: Plan) -> Plan:
+    """Add a fault that loses deliveries on their way from the first stream to its copy, or that strands the copy."""
+    setup, (origin, *others) = plan.setup or Setup(), plan.clients or ()
+    assert isinstance(origin, AddStream)
+    if setup.servers == 1:
+        return plan
+    if origin.replicas > 1:
+        return with_entries_in_flight(rng, plan, _READY_MS)
+    # The copy's leader still receives messages if the origin's only replica is on the same server.
+    server = one(rng, setup.server_names)
+    joining = [server_name(number) for number in range(setup.servers + 1, _TAGGED + 1)]
+    setup = replace(setup, tags=dict.fromkeys((server, *joining), (options.TAG,)))
+    origin = replace(origin, config=origin.config | {"placement": {"tags": [options.TAG]}})
+    return with_isolated_leader(rng, replace(plan, clients=(origin, *others), setup=setup), server)
 
 
 def _neutral_options(rng: Rng) -> Plan:
