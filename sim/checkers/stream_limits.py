@@ -12,6 +12,7 @@ from sim.checkers.leadership import leader_due
 from sim.checkers.uptimes import Uptimes
 from sim.checkers.verdict import Finding, Kind, Verdict, conclude, seconds, violation
 from sim.histories.records import Action, LeaksChecked, Observed, Outcome, Sized, StreamInfoSeen, StreamTerms
+from sim.plans.actions import AddStream, Examination, Send, Vary
 from sim.wording import counted
 from sim.world.world import NEVER
 
@@ -117,13 +118,21 @@ def _reported_too_old(evidence: Evidence) -> list[Finding]:
 
 
 def counts_add_up(evidence: Evidence) -> Verdict:
-    """P9: check that a replica's first and last sequences never decrease and that its counts are consistent."""
+    """P9: check that a replica's first and last sequences never decrease and that its counts are consistent.
+
+    Scripts, vectors and concurrent administrators recreate their streams without a record in the history. Two counts of
+    such a stream are not compared, because they may belong to different streams with the same name.
+    """
     findings: list[Finding] = []
+    actions = () if evidence.plan is None else evidence.plan.clients or ()
+    planned = {action.stream for action in actions if isinstance(action, AddStream | Send | Vary)}
+    is_recreating = any(isinstance(action, Examination) for action in actions)
     before: dict[tuple[str, str], Sized] = {}
     counts = evidence.of(Sized)
+    unsure = {sized.stream for sized in counts} - planned if is_recreating else set()
     lives = Uptimes(evidence.marks)
     for sized in counts:
-        earlier = before.get((sized.server, sized.stream), sized)
+        earlier = sized if sized.stream in unsure else before.get((sized.server, sized.stream), sized)
         before[sized.server, sized.stream] = sized
         if lives.began(sized.server, sized.at) > earlier.at:
             earlier = sized  # A restarted server may report lower sequences until it has replayed its log.
@@ -137,7 +146,8 @@ def counts_add_up(evidence: Evidence) -> Verdict:
         if (sized.messages == 0) != (sized.size == 0):
             actual = f"{counted(sized.messages, 'message')} in {counted(sized.size, 'byte')}"
             findings.append(_miscounted(sized, "0 bytes if and only if there are no messages", actual))
-    return conclude("P9", P9, findings + _sizes_differ(counts), examined=len(counts))
+    findings += _sizes_differ([sized for sized in counts if sized.stream not in unsure])
+    return conclude("P9", P9, findings, examined=len(counts))
 
 
 def _sizes_differ(counts: list[Sized]) -> list[Finding]:

@@ -14,7 +14,6 @@ STANDALONE: Final = dict.fromkeys(
     ("C1", "C2"), "a standalone server delivers before it fsyncs, so a crash can reset a delivery count"
 )
 SHORT_RUN: Final = {"L1": "the run ends before the deadline for electing a leader"}
-REUSED_NAMES: Final = {"P9": "a stream can be recreated between two counts without a confirmed deletion"}
 BEYOND_REPAIR: Final = {
     "P8": "messages do not expire while a corrupted stream waits for an operator",
     "R13": "a stream with one replica continues without the data that was destroyed",

@@ -31,7 +31,7 @@ from sim.histories.history import History
 from sim.plans.actions import Action, AddConsumer, AddStream, Ask, Converse, Ending, Meddle, Play, Publish, Pull, Vary
 from sim.plans.plan import Plan
 from sim.scenarios import configurations, outages
-from sim.scenarios.exemptions import BEYOND_REPAIR, REUSED_NAMES, STANDALONE, all_except
+from sim.scenarios.exemptions import BEYOND_REPAIR, STANDALONE
 from sim.scenarios.field_generator import any_size, generate_instance, one, some, vectors
 from sim.scenarios.plan_generator import (
     BEGIN_MS,
@@ -158,7 +158,6 @@ def concurrent_admin() -> Scenario:
         partial(_deploy_cluster_or_standalone, as_served=True),
         _concurrent_admin,
         clients=(),
-        properties=all_except(REUSED_NAMES),
     )
 
 

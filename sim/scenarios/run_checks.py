@@ -6,6 +6,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from typing import Final, TypeAlias
 
+from sim.checkers.availability import L6
 from sim.checkers.catalogue import PROPERTY_IDS, check_history
 from sim.checkers.evidence import Bounds, Evidence, collect
 from sim.checkers.lost_messages import ELSEWHERE
@@ -49,7 +50,7 @@ _APPLICATION: Final = {
     "stalled": ("the application returns", Kind.LIVENESS),
 }
 """The ways in which a user's application can fail, keyed by the outcomes of an ``AppRan`` record."""
-_NEEDS_EXACT_LEADERSHIP: Final = {"P15": P15}
+_NEEDS_EXACT_LEADERSHIP: Final = {"P15": P15, "L6": L6}
 """The properties that cannot be checked on real processes, with their titles."""
 _SAMPLED: Final = "real processes do not report the exact times of leadership changes"
 

@@ -9,7 +9,7 @@ import pytest
 from sim.checkers.catalogue import PROPERTY_IDS
 from sim.faults import BitFlips, Truncation
 from sim.plans.plan import Plan
-from sim.scenarios.exemptions import BEYOND_REPAIR, REUSED_NAMES, SHORT_RUN, STANDALONE, Exemption
+from sim.scenarios.exemptions import BEYOND_REPAIR, SHORT_RUN, STANDALONE, Exemption
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.run_checks import STANDS
 from sim.scenarios.scenario import promised
@@ -19,7 +19,6 @@ EXEMPT: Final[dict[str, Exemption]] = {
     "standalone": STANDALONE,
     "power_cuts": SHORT_RUN,
     "raft_fuzz": SHORT_RUN,
-    "concurrent_admin": REUSED_NAMES,
     "leaf_clusters": dict.fromkeys(PROPERTY_IDS, "the servers run without JetStream"),
 }
 
