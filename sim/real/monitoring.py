@@ -82,6 +82,11 @@ class ConsumerDetail(msgspec.Struct, frozen=True):
 
 
 @final
+class _Replicas(msgspec.Struct, frozen=True):
+    num_replicas: int = 1
+
+
+@final
 class StreamDetail(msgspec.Struct, frozen=True):
     """One server's copy of a stream."""
 
@@ -90,6 +95,14 @@ class StreamDetail(msgspec.Struct, frozen=True):
     cluster: Placement = Placement()
     stream_raft_group: str = ""
     consumer_detail: tuple[ConsumerDetail, ...] = ()
+    config: _Replicas = _Replicas()
+
+    def has_replayed(self) -> bool:
+        """Return whether the counters are final for a restarted server, which they are once its group has a leader.
+
+        Before nats-server starts a stream's Raft group, it reports itself as the leader of a group without peers.
+        """
+        return self.config.num_replicas <= 1 or bool(self.cluster.leader and self.cluster.replicas)
 
 
 @final
@@ -195,8 +208,7 @@ class Monitor:
             group, state = stream.cluster.raft_group or stream.stream_raft_group, stream.state
             self._names[group] = f"$G/{name}-{group.rpartition('-')[2]}"
             counts = state.first_seq, state.last_seq, state.messages, state.bytes, state.num_deleted
-            # A restarted server may not replay its log until it has contact with a leader.
-            if stream.cluster.leader or not self._is_cluster:
+            if stream.has_replayed():
                 self._history.add(Sized(self._live.now, host.name, name, *counts))
 
     def _note_leaders(self, host: RealHost, page: dict[str, dict[str, _Group]] | None, *, is_meta: bool) -> None:

@@ -6,6 +6,7 @@ import json
 from contextlib import closing
 from pathlib import Path
 
+import msgspec
 import pytest
 
 from refjs.cli.main import main
@@ -18,6 +19,7 @@ from sim.histories.records import Began, Completed, Ended, Mark, Marked, Outcome
 from sim.plans.actions import AddStream, Crash, Play, usual
 from sim.plans.plan import Plan, check, load_plan
 from sim.real.configuration import read_tuning, render
+from sim.real.monitoring import Peer, Placement, StreamDetail
 from sim.real.playable import playable, readable
 from sim.real.processes import RealHost, Store, Supervisor
 from sim.scenarios.registry import SCENARIOS
@@ -179,3 +181,23 @@ def test_bad_input_is_refused_in_one_sentence(words: list[str], said: str, capsy
 
     (line,) = capsys.readouterr().err.splitlines()
     assert said in line
+
+
+def test_counters_count_only_after_a_replica_has_joined_its_group() -> None:
+    """A restarted nats-server can lower its last sequence while it replays its log, which does not violate P9."""
+
+    def has_replayed(replicas: int, cluster: dict[str, object]) -> bool:
+        detail = {"name": "S", "config": {"num_replicas": replicas}, "cluster": cluster}
+        return msgspec.convert(detail, StreamDetail).has_replayed()
+
+    assert not has_replayed(3, {"leader": "n1"})
+    assert not has_replayed(3, {"replicas": [{"name": "n2"}]})
+    assert has_replayed(3, {"leader": "n1", "replicas": [{"name": "n2"}]})
+    assert has_replayed(1, {})
+
+
+def test_an_offline_peer_is_recognised_by_its_id() -> None:
+    """nats-server lists a peer that it has not seen since its start without the peer's name."""
+    placement = Placement(leader="n1", replicas=(Peer("Server name unknown at this time", "44jzkV9D"),))
+
+    assert placement.servers(["n1", "n2"]) == {"n1", "n2"}
