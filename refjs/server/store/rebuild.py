@@ -90,7 +90,8 @@ def _read_stream(disk: Disk, keys: Keyring, directory: str, accounts: list[str],
         raise _UnknownStreamError("it is encrypted with a key that is not configured")
     segments = Segments(disk, _STREAMS + directory, keys.cipher(key, group))
     opened = segments.open()
-    created, latest = 0, None
+    created = 0
+    latest: Adopt | None = None
     if opened.checkpoint:
         replica = Replica.from_index(opened.checkpoint, DEFAULT, StreamBodies(segments))
         created, latest = replica.stream.created, Adopt(encode_config(replica.stream.config), replica.revision, 0)
