@@ -7,6 +7,7 @@ from collections import Counter
 from itertools import pairwise
 from typing import Final
 
+from refjs.cluster.handover import PAUSE_TIMEOUT
 from refjs.cluster.logs import META
 from refjs.types.units import MILLISECOND, Nanos
 from sim.checkers.evidence import Evidence, Publish, pull_request
@@ -279,6 +280,7 @@ def elections_end(evidence: Evidence) -> Verdict:
     after = [mark for mark in after if mark is not first[mark.group] or mark.group in needed]
     due = {mark.group: leader_due(evidence, mark.group) for mark in after}
     late = [mark for mark in after if mark.at >= due[mark.group] and not _is_disturbed(evidence, mark.group, mark.at)]
+    late = [mark for mark in late if not _is_requested(evidence, mark)]
     findings = [
         violation(
             m.at,
@@ -290,6 +292,17 @@ def elections_end(evidence: Evidence) -> Verdict:
     ]
     examined = sum(mark.mark is Mark.LED for mark in evidence.marks)
     return conclude("L4", L4, findings, examined=examined, kind=Kind.LIVENESS)
+
+
+def _is_requested(evidence: Evidence, led: Marked) -> bool:
+    """Return whether an election may complete a handover that an operator requested before faults were healed.
+
+    A leader prepares a handover for up to ``PAUSE_TIMEOUT``, which ``quicker`` does not shorten.
+    """
+    name = "the metadata" if led.group == META else led.group.partition("/")[2].rpartition("-")[0]
+    requests = (f"whoever leads {name} ", f"whoever leads {name}/", "asked to step down")
+    is_soon = led.at <= (evidence.quiet_at or 0) + PAUSE_TIMEOUT + evidence.bounds.leader_ns
+    return is_soon and any(mark.mark is Mark.STRUCK and mark.detail.startswith(requests) for mark in evidence.marks)
 
 
 def leader_due(evidence: Evidence, group: str = "") -> Nanos:

@@ -927,7 +927,7 @@
     confirmation = headers.build(b"", pairs)
     self._engine.router.post(self._account, flow, b"", len(confirmation), confirmation)
   killed_by: [W1]
-  scenario: configurations
+  trigger: isolated_copy
 
 - name: a restart forgets which messages never expire
   story: '`max_age` removes a message with `Nats-TTL: never` after a restart.'

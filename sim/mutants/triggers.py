@@ -10,6 +10,7 @@ from sim.faults import (
     BadWeather,
     ClockJump,
     Fault,
+    HandOver,
     Kill,
     Partition,
     PowerFailure,
@@ -19,11 +20,13 @@ from sim.faults import (
     SlowLinks,
     StepDown,
 )
+from sim.plans.actions import AddStream, Publish
 from sim.plans.plan import Plan
 from sim.scenarios.cluster import with_recurring_faults
 from sim.scenarios.machines import damaged_disk
 from sim.scenarios.scenario import Planner
 from sim.world.disk import Fate
+from sim.world.setup import Setup
 
 
 def _dark_elections(rng: Rng, servers: tuple[str, ...], at: int) -> tuple[Fault, ...]:
@@ -97,9 +100,23 @@ def _removed_first(rng: Rng, servers: tuple[str, ...]) -> Plan:
     return Plan(25_000, 60_000, (Replace(12_000, 12_000, servers[rng.below(len(servers))], rng.below(1_000)),))
 
 
+def _isolated_copy(rng: Rng, servers: tuple[str, ...]) -> Plan:
+    """Partition the server that has a work queue's only replica and leads its copy, while a client publishes."""
+    del rng
+    placed: dict[str, object] = {"retention": "workqueue", "placement": {"tags": ["a"]}}
+    clients = (
+        AddStream(1_200, "S1", 1, config=placed),
+        AddStream(1_200, "COPY", sources=("S1",)),
+        Publish(3_000, "p1", 30, 30, stream="S1", subject="s1.a"),
+    )
+    faults = HandOver(2_500, 0, "COPY", to=servers[0]), Partition(3_500, 4_000, servers[:1])
+    return Plan(7_500, 15_500, faults, clients, Setup(quicker=8, tags={servers[0]: ("a",)}))
+
+
 TRIGGERS: Final[dict[str, Planner]] = {
     "no_faults": lambda _rng, _servers: Plan(1, 30_000),
     "removed_first": _removed_first,
+    "isolated_copy": _isolated_copy,
     "damaged_disk": damaged_disk().plan,
     "dark_elections": with_recurring_faults("", "", _dark_elections).plan,
     "restarted_candidates": with_recurring_faults("", "", _restarted_candidates).plan,
