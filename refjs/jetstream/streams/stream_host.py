@@ -557,9 +557,7 @@ class StreamHost(SweptStream):
                 pass
             case Expire():
                 self._expiring = False
-                self._notify_consumers(entry)
-                if isinstance(outcome, Removed):
-                    self._marked(outcome.markers)
+                self._notify_with_markers(entry, outcome)
             case Fire():
                 self._fired(entry.seq, outcome)
             case (
@@ -573,11 +571,14 @@ class StreamHost(SweptStream):
             ):
                 self._notify_consumers(entry)
             case Configure() | Adopt() | RestorePart() | PassOver():
-                self._notify_consumers(entry)
-                if isinstance(outcome, Removed):
-                    self._marked(outcome.markers)
+                self._notify_with_markers(entry, outcome)
             case _:
                 assert_never(entry)
+
+    def _notify_with_markers(self, entry: RareEntry, outcome: GroupOutcome) -> None:
+        self._notify_consumers(entry)
+        if isinstance(outcome, Removed):
+            self._marked(outcome.markers)
 
     def _consumer_created(self, consumer: Consumer) -> None:
         if consumer.name not in self.consumers:
