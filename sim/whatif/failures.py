@@ -207,7 +207,7 @@ def _between_fsyncs(interval_ms: int, start_ms: int, seed: int) -> tuple[int, in
 
 def _clients(settings: Settings, load: Load, rng: Rng, begin_ms: int, end_ms: int) -> tuple[Action, ...]:
     """Return the actions that create the stream and its consumers, and that use them between the two times."""
-    config = {"storage": settings.storage, "duplicate_window": settings.duplicate_window}
+    config: dict[str, object] = {"storage": settings.storage, "duplicate_window": settings.duplicate_window}
     every_ms = 1_000 * _PUBLISHERS // load.rate
     count = (end_ms - begin_ms) // every_ms
     actions: list[Action] = [AddStream(0, replicas=settings.num_replicas, config=config)]

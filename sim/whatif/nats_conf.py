@@ -130,5 +130,5 @@ def _routes(cluster: dict[str, Value] | None) -> int | None:
     if cluster is None:
         return None
     routes = cluster["routes"].content if "routes" in cluster else None
-    urls = [str(route.content) for route in routes] if isinstance(routes, list) else []
+    urls = [each.content for each in routes if isinstance(each.content, str)] if isinstance(routes, list) else []
     return len({url.rpartition("@")[2].rpartition("//")[2] for url in urls if url != _UNSET}) + urls.count(_UNSET)
