@@ -92,7 +92,7 @@ def _combine(
     values = {"num_replicas": settings.num_replicas, "storage": settings.storage, "duplicate_window": window}
     notes.used += [Used(name, str(value), origin) for name, value in values.items()]
     notes.warnings += stream.warnings if stream else ()
-    files = (*configs, *([stream] if stream else []), *consumers)
+    files: list[ServerFile | StreamFile | ConsumerFile] = [*configs, *([stream] if stream else []), *consumers]
     notes.ignored = {file.path: list(file.ignored) for file in files if file.ignored}
     if len(consumers) > CONSUMERS_MAX:
         raise BadSettingsError(f"pass at most {CONSUMERS_MAX} consumers of {settings.stream}, not {len(consumers)}")
