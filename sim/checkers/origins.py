@@ -71,7 +71,7 @@ def origins(evidence: Evidence) -> list[Origin]:
     actions = () if evidence.plan is None else evidence.plan.clients or ()
     planned = {action.stream: _planned(action) for action in actions if isinstance(action, AddStream)}
     recorded = {name: [Origin(name, each.origin, each.is_mirror)] for name, each in evidence.copies.items()}
-    return [origin for name in recorded | planned for origin in planned.get(name) or recorded.get(name, ())]
+    return [origin for name in recorded | planned for origin in planned.get(name) or recorded.get(name, [])]
 
 
 def _planned(action: AddStream) -> list[Origin]:

@@ -26,8 +26,8 @@ from sim.plans.actions import Converse
 
 _NOT_HERE: Final = frozenset({"PRO-INF-001/1", "CLU-INF-001/1"})
 """Test vectors that are skipped because they expect server names and IDs that simulated servers do not have."""
-_STANDALONE: Final = frozenset({"STR-CRT-007/1", "STR-CFG-016/1", "STR-API-016/1"})
-"""Test vectors that need a standalone server, because they expect replication errors or exact API counts."""
+_STANDALONE: Final = frozenset({"STR-CRT-007/1", "STR-CFG-016/1", "STR-API-016/1", "CON-PRI-005/1"})
+"""Test vectors that need a standalone server, because a cluster has other errors or API counts."""
 
 
 @cache

@@ -58,8 +58,15 @@ def _with(plan: Plan, *faults: Fault) -> Plan:
 def _failure(rng: Rng, at: int, server: str, plan: Plan) -> Fault:
     """Generate a fault that takes a server out of the cluster for about one election, or restarts it at once."""
     lasting = rng.between(*ELECTION_MS)
-    crashes = Kill(at, any_size(rng, lasting), server), PowerFailure(at, lasting, (server,), one(rng, tuple(Fate)))
-    stalls = Partition(at, lasting, (server,)), Partition(at, 2 * lasting, (server,)), Pause(at, lasting, server)
+    crashes: tuple[Fault, ...] = (
+        Kill(at, any_size(rng, lasting), server),
+        PowerFailure(at, lasting, (server,), one(rng, tuple(Fate))),
+    )
+    stalls: tuple[Fault, ...] = (
+        Partition(at, lasting, (server,)),
+        Partition(at, 2 * lasting, (server,)),
+        Pause(at, lasting, server),
+    )
     return one(rng, crashes if len(_servers(plan)) == 1 else (*crashes, *stalls))
 
 
@@ -102,7 +109,12 @@ def _recovered_leader(rng: Rng, plan: Plan) -> Plan:
     """Make a server the leader directly after it has restarted or caught up from a snapshot."""
     server, away = one(rng, _servers(plan)), rng.between(200, 1_200)
     at = rng.between(_READY_MS, max(_READY_MS, plan.heal_ms - away - _CATCH_UP_MS))
-    gone = one(rng, (Kill(at, away, server), Partition(at, away, (server,)), LostDisk(at + away - 50, 50, server)))
+    absences: tuple[Fault, ...] = (
+        Kill(at, away, server),
+        Partition(at, away, (server,)),
+        LostDisk(at + away - 50, 50, server),
+    )
+    gone = one(rng, absences)
     setup = replace(plan.setup or Setup(), snapshot_entries=one(rng, SNAPSHOTS[:3]))
     back = at + away + rng.between(_CATCH_UP_MS // 2, _CATCH_UP_MS)
     return replace(_with(plan, gone, *_hand_overs(plan, back, server)), setup=setup)

@@ -123,9 +123,8 @@ def _request(rng: Rng, action: Vary, stream: StreamConfig) -> Request:
         if "mirror" in whole and rng.below(3) == 0:
             whole = replace(action, config={}).whole_config() | {"storage": stream.storage.value}
         updates = tuple(option for option in options.STREAM_OPTIONS if "placement" not in option)
-        return f"STREAM.UPDATE.{name}", merged(
-            rng, whole, updates, name, lambda c: accepted_stream(c, stream) is not None
-        )
+        updated = merged(rng, whole, updates, name, lambda each: accepted_stream(each, stream) is not None)
+        return f"STREAM.UPDATE.{name}", updated
     subject = f"{name.lower()}.{rng.below(2)}"
     purges: tuple[Config, ...] = {}, {"filter": subject}, {"seq": seq}, {"keep": 2}, {"filter": subject, "keep": 1}
     deletion: Config = {"seq": seq, "no_erase": rng.below(2) == 0}
@@ -153,7 +152,7 @@ def _copies(rng: Rng) -> Plan:
     names = ("S1", "S2")[: one(rng, (1, 1, 1, 2))]
     actions: list[Action] = []
     for name in names:
-        config = (
+        config: Config = (
             stream_config(rng) if rng.below(4) == 0 else {"retention": one(rng, ("limits", "workqueue", "interest"))}
         )
         actions.append(AddStream(BEGIN_MS, name, one(rng, replicas), config=config))

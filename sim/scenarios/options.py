@@ -43,7 +43,7 @@ def _flags(*names: str) -> tuple[Config, ...]:
     return tuple({name: True} for name in names)
 
 
-NEUTRAL_STREAM_OPTIONS: Final = (
+NEUTRAL_STREAM_OPTIONS: Final[tuple[Config, ...]] = (
     *_flags("allow_direct", "allow_msg_ttl", "allow_batched", "deny_delete"),
     *_each("description", "varied"),
     *_each("metadata", {"owner": "sim"}),
@@ -55,7 +55,7 @@ NEUTRAL_STREAM_OPTIONS: Final = (
     ),
 )
 """The stream options that do not change what the checkers expect of ordinary publishes."""
-STREAM_OPTIONS: Final = (
+STREAM_OPTIONS: Final[tuple[Config, ...]] = (
     *NEUTRAL_STREAM_OPTIONS,
     *_flags("allow_rollup_hdrs", "allow_msg_ttl", "allow_msg_counter", "allow_atomic", "allow_msg_schedules"),
     *_flags("deny_purge", "no_ack", "mirror_direct", "sealed"),
@@ -79,7 +79,7 @@ STREAM_OPTIONS: Final = (
     {"allow_msg_ttl": True, "max_age": SECOND},
     {"subject_delete_marker_ttl": 2 * SECOND, "max_age": 500 * _MS},
 )
-CHECKED_SOURCE_OPTIONS: Final = (
+CHECKED_SOURCE_OPTIONS: Final[tuple[Config, ...]] = (
     *_each("filter_subject", "own.a", "own.*"),
     *_each("opt_start_seq", 5),
     *_each(
@@ -87,7 +87,7 @@ CHECKED_SOURCE_OPTIONS: Final = (
     ),
 )
 """The options of a mirror or source for which the checkers know which messages must be copied."""
-SOURCE_OPTIONS: Final = (
+SOURCE_OPTIONS: Final[tuple[Config, ...]] = (
     *CHECKED_SOURCE_OPTIONS[1:],
     *_each("filter_subject", "own.0"),
     *_each("subject_transforms", [{"src": "own.0", "dest": ""}, {"src": "own.1", "dest": "moved.1"}]),
@@ -95,7 +95,7 @@ SOURCE_OPTIONS: Final = (
     *_each("external", {"api": "$JS.elsewhere.API", "deliver": "copies"}),
     *_each("consumer", FEED),
 )
-NEUTRAL_CONSUMER_OPTIONS: Final = (
+NEUTRAL_CONSUMER_OPTIONS: Final[tuple[Config, ...]] = (
     *_each("description", "varied"),
     *_each("metadata", {"owner": "sim"}),
     *_each("max_batch", 100),
@@ -105,7 +105,7 @@ NEUTRAL_CONSUMER_OPTIONS: Final = (
     *_each("replay_policy", "instant"),
 )
 """The consumer options that do not change what the checkers expect of deliveries."""
-CONSUMER_OPTIONS: Final = (
+CONSUMER_OPTIONS: Final[tuple[Config, ...]] = (
     *NEUTRAL_CONSUMER_OPTIONS,
     *_flags("headers_only", "mem_storage", "sourcing"),
     *_each("deliver_policy", "all", "last", "new"),
