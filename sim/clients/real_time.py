@@ -96,6 +96,11 @@ class LiveLine:
             self._is_over = True
             self._carry(0, self._connection.close, 0)
 
+    def refuse(self) -> None:
+        """Close a new connection, and report it to the client as refused."""
+        self._connection.close()
+        self._live.soon(partial(self._read, b""))
+
     def _read(self, data: bytes) -> None:
         self._carry(1, partial(self._deliver, data), len(data))
 

@@ -9,7 +9,7 @@ from refjs.errors import table
 from refjs.raft.messages import Members
 from refjs.testing.sockets import LOOPBACK
 from refjs.types.peer_id import peer_id
-from refjs.types.units import ServerId
+from refjs.types.units import MILLISECOND, Nanos, ServerId
 from sim.clients.application import Application
 from sim.clients.real_time import Live, LiveLine
 from sim.clients.session import Caller
@@ -20,13 +20,14 @@ from sim.histories.history import History
 from sim.histories.records import Failed, Mark, Outcome
 from sim.plans.actions import Action
 from sim.real.fleet import Fleet
-from sim.real.monitoring import SAMPLE_NS, Monitor
+from sim.real.monitoring import Monitor
 from sim.real.playable import readable
 from sim.real.processes import RealHost
 from sim.world.releases import Release
 from sim.world.settings import ServerSettings, Settings
 
 _REPLICAS_MAX: Final = 5
+_SUPERVISE_NS: Final[Nanos] = 100 * MILLISECOND
 
 
 @final
@@ -57,11 +58,11 @@ class RealCluster:
         for host in self.hosts:
             self.monitor.watch(host)
         self.workload.start()
-        self._notice_exits()
+        self._supervise()
 
     def stop(self) -> None:
         """Disconnect the clients for good, and stop the monitoring."""
-        self._notice_exits()
+        self._supervise()
         self._is_over = self.monitor.is_stopped = True
         for line in self._lines:
             line.hang_up()
@@ -79,13 +80,16 @@ class RealCluster:
         self._lines.append(line)
         if self._is_over:
             line.hang_up()
+        elif self._fleet.is_starting(self._fleet.all[server]):
+            line.refuse()  # The checkers expect a server to be down or serving, but a real one may listen early.
         return line
 
-    def _notice_exits(self) -> None:
-        """Record each server that has exited on its own. A server may stop if it finds its files corrupted."""
+    def _supervise(self) -> None:
+        """Probe starting servers, and record each exit. A server may stop if it finds its files corrupted."""
         if self._is_over:
             return
         for host in self.hosts:
+            self._fleet.probe(self._live, host)
             if report := host.exit_report():
                 if host.files.is_damaged:
                     self.notes.append(f"after its files were corrupted, {report}")
@@ -93,7 +97,7 @@ class RealCluster:
                     self._history.add(Failed(self._live.now, "server", (report,)))
                 self._history.mark(Mark.KILLED, host.name, detail="exited")
                 host.kill()
-        self._live.after(SAMPLE_NS, self._notice_exits)
+        self._live.after(_SUPERVISE_NS, self._supervise)
 
     # -- ``Deployment``
 

@@ -52,6 +52,8 @@ class Fleet:
         self.is_cluster = len(plan.server_names) > 1
         self.relay = RouteRelay(Poller(), self._link)
         self._is_formed = False
+        self._greeted: dict[tuple[str, int], bool] = {}
+        """Whether each probed process, by server name and generation, has greeted a client."""
         self.all: dict[str, RealHost] = {}
         self.gone: set[str] = set()
         """The servers that are permanently down."""
@@ -104,27 +106,38 @@ class Fleet:
 
     def await_listening(self, live: Live) -> list[RealHost]:
         """Wait until every running server greets a client or exits, and return the servers that did not greet one."""
-        silent = [host for host in self.hosts if host.life is ProcessState.RUNNING]
+        hosts = [host for host in self.hosts if host.life is ProcessState.RUNNING]
+        for host in hosts:
+            self.probe(live, host)
+        live.run_until(
+            live.now + START_NS,
+            unless=lambda: all(not self.is_starting(host) or host.exit_report() for host in hosts),
+        )
+        return [host for host in hosts if self.is_starting(host)]
 
-        def probe(host: RealHost) -> None:
+    def is_starting(self, host: RealHost) -> bool:
+        """Return whether a server's current process has not yet greeted a probe."""
+        return host.life is not ProcessState.DOWN and not self._greeted.get((host.name, host.generation))
+
+    def probe(self, live: Live, host: RealHost) -> None:
+        """Connect to a starting server until it sends its greeting, unless a probe is already doing that."""
+        process = host.name, host.generation
+
+        def connect() -> None:
             def received(data: bytes) -> None:
                 connection.close()
                 if data.startswith(b"INFO"):
                     found = _VERSION.search(data)
                     self.versions[host.name] = found[1].decode() if found else "unknown"
-                    silent.remove(host)
-                elif not host.exit_report():
-                    live.after(_PROBE_NS, partial(probe, host))
+                    self._greeted[process] = True
+                elif process == (host.name, host.generation):
+                    live.after(_PROBE_NS, connect)
 
             connection = Connection(live.poller, (LOOPBACK, host.ports.client), received)
 
-        for host in silent:
-            probe(host)
-        live.run_until(
-            live.now + START_NS,
-            unless=lambda: all(host.life is ProcessState.DOWN or host.exit_report() for host in silent),
-        )
-        return silent
+        if self.is_starting(host) and process not in self._greeted:
+            self._greeted[process] = False
+            connect()
 
     def _link(self, source: str, target: str) -> Carry:
         """Return one direction of a route, which bypasses the simulated network until the plan's clock starts."""

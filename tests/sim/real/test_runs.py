@@ -25,6 +25,19 @@ SERVE = f"{shlex.quote(sys.executable)} -m refjs serve"
 REFJS = f"{SERVE} -c {{config}}"
 ALONE = Setup(servers=1, sync_interval="always")
 PUBLISHING = AddStream(0, replicas=1), Publish(0, "p1", 5, 10)
+SLOW_START = """
+import json, os, select, socket, sys, time
+port = int(json.load(open(sys.argv[1]))["listen"].partition(":")[2])
+with socket.create_server(("127.0.0.1", port)) as listener:
+    accepted, end = [], time.monotonic() + 3.5
+    while time.monotonic() < end:
+        accepted += [listener.accept()[0]] if select.select([listener], [], [], 0.1)[0] else []
+    waiting = len(accepted) - len(select.select(accepted, [], [], 0)[0])
+with open(sys.argv[0] + ".count", "w") as file:
+    file.write(str(waiting))
+os.execv(sys.executable, [sys.executable, "-m", "refjs", "serve", "-c", sys.argv[1]])
+"""
+"""A server that accepts connections without greeting them, and counts those that stay open."""
 
 
 @pytest.mark.long
@@ -94,3 +107,16 @@ def test_a_partition_through_the_proxy_moves_the_leader(
     stored = {each.seq for each in run.history.of(Completed) if each.operation in published and each.seq}
     assert [{seq for seq, _ in copy.messages} for copy in run.history.of(Observed)] == [stored] * 3
     assert [placed.servers for placed in run.history.of(Placed)] == [("n1", "n2", "n3")]
+
+
+@pytest.mark.slow
+def test_clients_are_refused_while_a_server_is_starting(tmp_path: Path) -> None:
+    """A server that listens long before it serves gets no connection except the probe's."""
+    (tmp_path / "slow.py").write_text(SLOW_START)
+    upgrade = f.Upgrade(2_000, 1_000, ("n1",), Release.SAFE, 100)
+    slow = shlex.join([sys.executable, str(tmp_path / "slow.py"), "{config}"])
+    plan = Plan(4_000, 5_000, (upgrade,), PUBLISHING, ALONE)
+
+    run_real(SCENARIOS["upgrade"], 1, plan, start=REFJS, upgrade_to=slow, keep=tmp_path / "kept")
+
+    assert (tmp_path / "slow.py.count").read_text() == "1"
