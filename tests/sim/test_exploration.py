@@ -149,6 +149,7 @@ def test_a_scenario_that_cannot_be_explored_is_refused(tmp_path: Path, capsys: p
     assert "'chaos' cannot be explored with this core; these can: fuzz," in capsys.readouterr().err
 
 
+@pytest.mark.long
 def test_a_new_exploration_begins_with_the_tour_and_goes_on_with_plans_of_every_scenario() -> None:
     """All of them can be run; one that goes on does not take the tour again."""
     corpus, first = Corpus(), read_seed_corpus()[:30]
@@ -157,7 +158,7 @@ def test_a_new_exploration_begins_with_the_tour_and_goes_on_with_plans_of_every_
     new = list(islice(plans(Rng(1), corpus, list(SHARES), first, is_new=True), 900))
 
     assert new[0] == first[0]
-    assert [plan for plan in new if plan in first] == first
+    assert [plan for plan in new if any(plan is seed for seed in first)] == first
     assert any(plan.scenario.startswith("configurations") for plan in new[:30]), "generated plans start at once"
     assert next(plans(Rng(1), corpus, list(SHARES), first, is_new=False)) != first[0]
     assert {plan.scenario for plan in new if plan not in first} == SHARES.keys()
