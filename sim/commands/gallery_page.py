@@ -23,7 +23,8 @@ _NOTES: Final = """
 The column *2.15* shows whether the plan still fails in the same way under the profile of that release, with the same
 `sync_interval`. A profile imitates only the behaviour that bug reports, documentation and maintainers describe. If
 those sources describe only a bug's effect, its cause is inferred. The profiles are in `sim/cluster/profiles.py`,
-`sim/cluster/faulty_replicas.py` and `sim/cluster/faulty_logs.py`. No plan was run against a real nats-server release.
+`sim/cluster/faulty_replicas.py` and `sim/cluster/faulty_logs.py`. These plans run only in the simulator;
+[Test a real cluster](real-clusters.md#published-failures) has plans for real releases.
 
 ## Differences from the published reports
 

@@ -120,3 +120,15 @@ def test_clients_are_refused_while_a_server_is_starting(tmp_path: Path) -> None:
     run_real(SCENARIOS["upgrade"], 1, plan, start=REFJS, upgrade_to=slow, keep=tmp_path / "kept")
 
     assert (tmp_path / "slow.py.count").read_text() == "1"
+
+
+@pytest.mark.slow
+@pytest.mark.peer
+def test_a_dead_server_is_removed_after_its_peers_have_restarted(nats_server_binary: Path, tmp_path: Path) -> None:
+    """The removal succeeds although no running nats-server has seen the dead server's name."""
+    faults = f.Replace(5_000, 25_000, "n2", 20_000), f.Kill(7_000, 500, "n1"), f.Kill(7_000, 500, "n3")
+    plan = Plan(35_000, 70_000, faults, usual())
+
+    run = run_real(SCENARIOS["replacement"], 1, plan, start=f"{nats_server_binary} -c {{config}}", keep=tmp_path).run
+
+    assert [mark.server for mark in run.history.of(Marked) if mark.mark is Mark.REMOVED] == ["n2"]
