@@ -123,7 +123,7 @@ def _add_whatif(commands: SubParsers) -> None:
     ask.add_argument("files", nargs="*", type=Path, metavar="FILE", help=files)
     which = "simulate only this failure, such as kill or power_all; can be repeated"
     ask.add_argument("--failure", action="append", metavar="NAME", help=which)
-    ask.add_argument("--seeds", type=_up_to(1_000), default=10, metavar="N", help="runs per figure (default: 10)")
+    ask.add_argument("--seeds", type=_up_to(1_000), default=8, metavar="N", help="runs per figure (default: 8)")
     ask.add_argument("--servers", type=_up_to(9), metavar="N", help="cluster size (default: inferred from the files)")
     ask.add_argument("--rate", type=_up_to(100), metavar="N", help="messages per second (default: 3; at most 100)")
     ask.add_argument("--work-ms", type=_up_to(60_000), metavar="MS", help="time to process a message (default: 200)")

@@ -1,0 +1,41 @@
+"""The comparison of ``whatif`` with a real nats-server in docs/what-if.md is current."""
+
+from __future__ import annotations
+
+import pytest
+
+from benchmarks.generated import put
+from benchmarks.whatif import COMPARED, PAGE, load, predict, table
+from sim.whatif.failures import FAILURES
+from sim.whatif.report import COMPARED_VERSION
+from sim.whatif.trials import size, summarise
+
+
+def test_the_table_shows_the_stored_measurements() -> None:
+    """``python -m benchmarks.whatif`` would change nothing, and the page lists every failure."""
+    page = PAGE.read_text(encoding="utf-8")
+
+    assert put(page, "whatif", table(load())) == page
+    assert [name for name in FAILURES if f"\n| `{name}` |" not in page] == []
+
+
+def test_the_report_claims_only_what_was_compared() -> None:
+    """Each failure that a report marks as compared has real runs of the version that the report names."""
+    measured = load()
+
+    assert [(row.configuration, row.failure) for row in measured.rows] == list(COMPARED)
+    assert measured.version == COMPARED_VERSION
+    assert sum(len(row.real) for row in measured.rows) >= 30
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("number", range(len(COMPARED)))
+def test_the_stored_predictions_are_still_those_of_the_model(number: int) -> None:
+    """Any change to the core shifts the random delays, so the medians only have to be close."""
+    row = load().rows[number]
+
+    stored, fresh = summarise(row.simulated), summarise(predict(row, len(row.simulated)).simulated)
+
+    assert size(fresh.stall_seconds.median) == pytest.approx(size(stored.stall_seconds.median), abs=2.1)
+    assert size(fresh.duplicates.median) == pytest.approx(size(stored.duplicates.median), abs=2)
+    assert fresh.lost.worst == stored.lost.worst
