@@ -2,7 +2,8 @@
 
 A smaller plan is accepted if its run has the same verdict and violates the same property as the original run. The
 shrinker first ends the run just after the violation, which makes later attempts cheap. The shrinker then removes whole
-faults and client actions.
+faults and client actions. If a script fails, the shrinker keeps only that script and then removes its steps and its
+restarts, as long as the same field of the same response stays wrong.
 
 Removing a fault or action changes the simulated network's later random choices. If a removal makes the failure
 disappear, the shrinker retries the smaller plan with a few other seeds. Message counts and durations are reduced last,
@@ -121,10 +122,20 @@ def size(plan: Plan) -> tuple[int, int, int, int]:
     )
 
 
-def _details(plan: Plan) -> int:
-    """Return a tie-breaker for plan size: the number of configuration settings and event-triggered faults."""
+def _details(plan: Plan) -> tuple[int, int, int, int]:
+    """Return tie-breakers for plan size.
+
+    They count the random restarts in scripts, the scripts that are played whole, the selected steps and restarts of the
+    other scripts, and the configuration settings and event-triggered faults.
+    """
+    plays = [each for each in plan.clients or () if isinstance(each, Play)]
     configured = sum(len(each.config) for each in plan.clients or () if isinstance(each, AddStream | AddConsumer))
-    return configured + sum(fault.times for fault in plan.faults if isinstance(fault, Ambush))
+    return (
+        sum(each.restarts for each in plays),
+        sum(not each.steps for each in plays),
+        sum(len(each.steps) + len(each.restart_before) for each in plays),
+        configured + sum(fault.times for fault in plan.faults if isinstance(fault, Ambush)),
+    )
 
 
 def _publishes(action: Action) -> int:
@@ -219,6 +230,10 @@ class _Search:
             return None
         if not self.failure.seen_in(outcome.result):
             return None
+        # The steps that remain of a script could get another wrong response for an unrelated reason.
+        is_excerpt = any(isinstance(action, Play) and action.steps for action in plan.clients or ())
+        if is_excerpt and self.failure.property_id == "M5" and _wrong_responses(outcome) != _wrong_responses(self.best):
+            return None
         self.best = outcome
         return outcome
 
@@ -284,15 +299,62 @@ def _fewer_faults(best: Run, quiet_ms: int) -> Steps:
 def _fewer_talks(best: Run, quiet_ms: int) -> Steps:
     """Try to keep only the script or vector that failed, or else the first or second half of the list."""
     del quiet_ms
-    wrong = [(talk.vector,) for talk in best.history.of(VectorPlayed) if talk.place][:1]
+    wrong = [talk for talk in best.history.of(VectorPlayed) if talk.place][:1]
     for index, action in enumerate(best.plan.clients or ()):
-        names = _talks(action)
-        for fewer in (*wrong, names[: len(names) // 2], names[len(names) // 2 :]) if len(names) > 1 else ():
-            less = replace(action, scripts=fewer) if isinstance(action, Play) else replace(action, vectors=fewer)
+        for less in _with_fewer_talks(action, wrong):
             smaller = yield _with(best.plan, index, less)
             if smaller is not None:
                 best = smaller
                 break
+
+
+def _with_fewer_talks(action: Action, wrong: list[VectorPlayed]) -> Iterator[Action]:
+    """Yield variants of an action that run fewer scripts or vectors, or that fix the positions of random restarts."""
+    names = _talks(action)
+    if isinstance(action, Play) and action.restarts:
+        for talk in wrong:
+            if talk.client == action.client:
+                yield replace(action, scripts=(talk.vector,), restarts=0, restart_before=talk.restarts)
+    halves = names[: len(names) // 2], names[len(names) // 2 :]
+    for fewer in (*((talk.vector,) for talk in wrong), *halves) if len(names) > 1 else ():
+        yield replace(action, scripts=fewer) if isinstance(action, Play) else replace(action, vectors=fewer)
+
+
+def _wrong_responses(outcome: Run) -> list[tuple[str, str]]:
+    """Return the script and the location of each wrong response in a run."""
+    return [(talk.vector, talk.place) for talk in outcome.history.of(VectorPlayed) if talk.place]
+
+
+def _fewer_steps(best: Run, quiet_ms: int) -> Steps:
+    """Try to remove the restarts and the steps of each action that plays one script, later ones first."""
+    del quiet_ms
+    for index, action in enumerate(best.plan.clients or ()):
+        if not isinstance(action, Play):
+            continue
+        from sim.clients.script_steps import numbers_of, only_script  # noqa: PLC0415 - the scripts are slow to load
+
+        script = only_script(action)
+        if script is None:
+            continue
+        play = replace(action, steps=tuple(numbers_of(script, action)))
+        chunk = (len(play.steps) + 1) // 2
+        while chunk:
+            for number in play.restart_before if chunk == 1 else ():
+                less = replace(play, restart_before=tuple(each for each in play.restart_before if each != number))
+                smaller = yield _with(best.plan, index, less)
+                best, play = (best, play) if smaller is None else (smaller, less)
+            for end in range(len(play.steps), 0, -chunk):
+                less = _without_steps(play, max(0, end - chunk), end)
+                smaller = (yield _with(best.plan, index, less)) if less.steps else None
+                best, play = (best, play) if smaller is None else (smaller, less)
+            chunk //= 2
+
+
+def _without_steps(play: Play, begin: int, end: int) -> Play:
+    """Remove a range of steps. A restart before a removed step moves to the next step that remains."""
+    steps = play.steps[:begin] + play.steps[end:]
+    moved = {min((step for step in steps if step >= number), default=0) for number in play.restart_before}
+    return replace(play, steps=steps, restart_before=tuple(sorted(moved - {0})))
 
 
 def _fewer_publishes(best: Run, quiet_ms: int) -> Steps:
@@ -427,5 +489,5 @@ def _with(plan: Plan, index: int, action: Action) -> Plan:
     return replace(plan, clients=(*actions[:index], action, *actions[index + 1 :]))
 
 
-_OF_LINES: Final = (_fewer_talks, _ended_earlier, _without_unused, _fewer_faults, _fewer_actions)
+_OF_LINES: Final = (_fewer_talks, _ended_earlier, _without_unused, _fewer_faults, _fewer_actions, _fewer_steps)
 _OF_NUMBERS: Final = (_shorter, _fewer_publishes, _plainer)

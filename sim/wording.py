@@ -8,6 +8,7 @@ from typing import Final
 
 from sim.limits import PATTERNS
 
+_QUOTED_MAX: Final = 400
 _SIBILANTS: Final = ("s", "x", "ch", "sh")
 _MISMATCHES: Final = (
     (r"Object missing required field", "missing field"),
@@ -38,6 +39,11 @@ def listed(names: Iterable[str]) -> str:
     """Join one or more names into an English list, such as ``n1, n2 and n3``."""
     *most, last = names
     return f"{', '.join(most)} and {last}" if most else last
+
+
+def clipped(text: str) -> str:
+    """Return a request or a response as a text that is short enough to quote in a violation."""
+    return text if len(text) <= _QUOTED_MAX else f"{text[:_QUOTED_MAX]}..."
 
 
 def explain_mismatch(error: Exception, choices: Sequence[str] = ()) -> str:

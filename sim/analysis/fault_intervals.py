@@ -38,12 +38,15 @@ class FaultInterval:
     mark: Mark
     server: str
     detail: str
+    killed: str = "killed"
+    """The words for a killed server (see ``sim.analysis.kills``)."""
 
     @property
     def what(self) -> str:
         """A short description of the fault."""
         words = {
             Mark.CUT: "partitioned",
+            Mark.KILLED: self.killed,
             Mark.POWER_FAILED: "without power",
             Mark.WEATHER: "unreliable network",
             Mark.WIPED: "disk lost",
@@ -57,7 +60,7 @@ class FaultInterval:
         return f"{self.server} {self.what}".strip()
 
 
-def fault_intervals(evidence: Evidence) -> list[FaultInterval]:
+def fault_intervals(evidence: Evidence, killed: str = "killed") -> list[FaultInterval]:
     """Return all faults in order of start time. A fault that was never healed lasts until the end of the run."""
     found: list[FaultInterval] = []
     running: dict[tuple[Mark, str], list[FaultInterval]] = {}
@@ -72,7 +75,7 @@ def fault_intervals(evidence: Evidence) -> list[FaultInterval]:
         elif mark.mark not in _NO_FAULTS:
             lasts = mark.mark in _HAS_DURATION
             interval = FaultInterval(
-                mark.at, evidence.ended_at if lasts else mark.at, mark.mark, mark.server, mark.detail
+                mark.at, evidence.ended_at if lasts else mark.at, mark.mark, mark.server, mark.detail, killed
             )
             found.append(interval)
             if lasts:

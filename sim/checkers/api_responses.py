@@ -6,8 +6,9 @@ from typing import Final
 
 from sim.checkers.evidence import Evidence
 from sim.checkers.leadership import leader_due
-from sim.checkers.verdict import Finding, Verdict, conclude, seconds, violation
+from sim.checkers.verdict import Finding, Verdict, conclude, violation
 from sim.histories.records import Reanswered, VectorPlayed
+from sim.wording import listed
 
 M5: Final = "every conformance vector and every script gets the expected responses"
 M7: Final = "each request gets only one response"
@@ -28,8 +29,13 @@ def answered_as_written(evidence: Evidence) -> Verdict:
             continue
         examined += 1
         if talk.place:
-            request = f"{talk.place} of {talk.vector} ({talk.client} started it at {seconds(talk.since)})"
-            request = f"{talk.request}, {request}" if talk.request else request
+            details = [talk.request] if talk.request else []
+            if talk.restarts:
+                steps = "step" if len(talk.restarts) == 1 else "steps"
+                details.append(f"the servers restarted before {steps} {listed(map(str, talk.restarts))}")
+            request = f"{talk.place} of {talk.vector} by {talk.client}" + (
+                f" ({'; '.join(details)})" if details else ""
+            )
             actual = f"the client got {talk.came}"
             findings.append(violation(talk.failed_at or talk.at, request, expected=talk.expected, actual=actual))
     return conclude("M5", M5, findings, examined=examined)

@@ -233,9 +233,9 @@ def _silent(evidence: Evidence, since: Nanos) -> list[Finding]:
             is_fault_free = bisect_left(disturbed, last) == bisect_right(disturbed, soon)
             led = max([since, *(end + evidence.bounds.leader_ns for end in ends if end <= following)])
             if following > (soon if is_fault_free else max(last, led) + 2 * pause + evidence.bounds.answer_ns):
-                request, expected = f"info requests for consumer {consumer}", f"a response every {seconds(pause)}"
+                polls, expected = f"info requests for consumer {consumer}", f"a response every {seconds(pause)}"
                 actual = f"there had been no response since {seconds(last)}"
-                findings.append(violation(following, request, expected=expected, actual=actual))
+                findings.append(violation(following, polls, expected=expected, actual=actual))
     return findings
 
 

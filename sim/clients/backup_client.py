@@ -78,9 +78,12 @@ class BackupClient:
             return
         self._session.crash()
         name, position = f"backup of {self._action.stream}", "restore" if expected else ""
+        request = self._requester.last if expected else ""
         said = sha256(b"".join(self._chunks)).hexdigest()[:16]
         self._app.history.add(
-            VectorPlayed(self._app.world.now, self._action.client, name, since, said, position, expected, actual)
+            VectorPlayed(
+                self._app.world.now, self._action.client, name, since, said, position, expected, actual, request
+            )
         )
 
     def _take(self) -> _Response:

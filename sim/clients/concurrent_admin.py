@@ -12,6 +12,7 @@ from hashlib import sha256
 from typing import Final, TypeAlias, TypeVar, final
 
 import msgspec
+from msgspec.structs import replace
 
 from refjs.account.config import GLOBAL
 from refjs.types.rng import Rng
@@ -167,7 +168,14 @@ class ConcurrentAdmin:
 
     def _note(self, what: str, since: Nanos, *wrong: str) -> None:
         said = self._said.hexdigest()[:16]
-        self._app.history.add(VectorPlayed(self._app.world.now, self._action.client, what, since, said, *wrong))
+        record = VectorPlayed(self._app.world.now, self._action.client, what, since, said)
+        if wrong:  # A record without a failure keeps its names, which saved fingerprints depend on.
+            place, expected, came = wrong
+            about = "the streams that concurrent API requests left"
+            record = replace(
+                record, vector=about, place=place, expected=expected, came=came, request=self._requester.last
+            )
+        self._app.history.add(record)
 
     def _round(self) -> None:
         """Send several requests for one stream at the same time, over one or more connections."""

@@ -11,6 +11,7 @@ from refjs.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS
 from sim.clients.session import Answer, NoAnswer, Session, no_responders
 from sim.histories.response import read_response
+from sim.wording import clipped
 from sim.world.scheduler import Scheduler
 
 T = TypeVar("T")
@@ -36,10 +37,15 @@ class Requester:
     def __init__(self, world: Scheduler, session: Session) -> None:
         self._world = world
         self._session = session
+        self.last = ""
+        """A description of the latest request, for the report of a wrong response."""
 
     def request(self, subject: str, body: bytes) -> bytes:
         """Send a request and return the response payload."""
         heard: list[Answer] = []
+        self.last = clipped(
+            f"request {subject} {body.decode(errors='replace') if body.startswith(b'{') else ''}".strip()
+        )
         self._session.request(subject.encode(), body, heard.append, timeout_ns=API_TIMEOUT_NS)
         if not self._world.wait(self._world.now + API_TIMEOUT_NS, lambda: bool(heard)):
             raise RunOverError

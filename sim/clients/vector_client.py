@@ -15,11 +15,13 @@ from refjs.conform.corpus import Entry, choose, read
 from refjs.conform.interpreter import VectorRun
 from refjs.conform.login import AUTH_REQUIRED
 from refjs.conform.matching import PatternError
+from refjs.conform.reports.vector_steps import as_trace_step
 from refjs.conform.run import token_of
-from refjs.conform.vector import Need, Repeat, Request, Step, Vector
+from refjs.conform.vector import Need, Pub, Repeat, Request, Step, Vector
 from sim.clients.application import Application
 from sim.clients.link import SimulatedLink
 from sim.clients.requester import RunOverError
+from sim.clients.script_steps import step_in_words
 from sim.clients.scripts import CONFIGURING
 from sim.histories.records import VectorPlayed
 from sim.plans.actions import Converse
@@ -88,7 +90,7 @@ class VectorClient:
         servers = self._app.servers
         link = SimulatedLink(self._app, client, dict(zip(vector.servers, servers, strict=False)), self._number)
         talk = VectorRun(link, {"u": token_of(f"{client} {since} {vector.id}")})
-        position = expected = actual = ""
+        position = expected = actual = request = ""
         try:
             failure = talk.run(_with(vector, self._action.config))
         except RunOverError:
@@ -98,8 +100,12 @@ class VectorClient:
         else:
             if failure is not None:
                 position, expected, actual = failure.location, failure.expected, failure.actual
+                asked = failure.asked
+                request = step_in_words(as_trace_step(asked)) if isinstance(asked, Pub | Request) else failure.step
         finally:
             link.close_all()
         said = sha256("\n".join(talk.transcript).encode()).hexdigest()[:16]
-        self._app.history.add(VectorPlayed(world.now, client, vector.id, since, said, position, expected, actual))
+        self._app.history.add(
+            VectorPlayed(world.now, client, vector.id, since, said, position, expected, actual, request)
+        )
         return True

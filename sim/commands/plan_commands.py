@@ -205,7 +205,7 @@ def _line(record: Record | None) -> str:
 def _print_shrunk(failing: Run, best: Run, out: Path | None) -> None:
     console = make_console(soft_wrap=True)
     console.print(f"Reduced {_measure(failing.plan)} to {_measure(best.plan)}:", style="bold")
-    for line in in_words(best.plan):
+    for line in (*in_words(best.plan), *story.script_steps(best.plan)):
         console.print(f"  {printable(line)}")
     for paragraph in story.narrate(best.history, best.result)[-2:]:
         console.print(printable(paragraph))

@@ -441,6 +441,7 @@ class VectorPlayed(msgspec.Struct, frozen=True, tag="conversed", omit_defaults=T
     ``since`` is the time at which the test started, and ``said`` is a hash of the data that the client and the server
     exchanged. If a response was wrong, ``place`` identifies the first failing step, and ``expected`` and ``came`` hold
     the expected and actual responses. ``request`` describes that step, and ``failed_at`` is the time of its result.
+    ``restarts`` lists the steps of a failed script before which the servers were restarted.
     """
 
     at: Nanos
@@ -453,6 +454,7 @@ class VectorPlayed(msgspec.Struct, frozen=True, tag="conversed", omit_defaults=T
     came: str = ""
     request: str = ""
     failed_at: Nanos = 0
+    restarts: tuple[int, ...] = ()
 
 
 @final
@@ -730,11 +732,13 @@ class Failed(msgspec.Struct, frozen=True, tag="failed", omit_defaults=True):
 
     The ``what`` field gives the cause of the failure. The cause is ``time`` if simulated time stopped advancing,
     ``core`` if the server code failed, ``server`` if a real server exited, or ``clients`` if a request never succeeded.
+    ``request`` names the event that a server was handling.
     """
 
     at: Nanos
     what: Literal["time", "core", "server", "clients"]
     findings: tuple[str, ...]
+    request: str = ""
 
 
 Record: TypeAlias = (

@@ -14,6 +14,7 @@ from typing import Final, final
 
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 from sim.analysis.fault_intervals import FaultInterval, fault_intervals, stretches
+from sim.analysis.kills import kill_kind
 from sim.analysis.lanes import Role, Span, groups, lanes
 from sim.analysis.outcomes import PublishOutcome, is_content_known, publish_outcomes
 from sim.checkers.evidence import Evidence, collect
@@ -21,6 +22,8 @@ from sim.checkers.scope import summary
 from sim.checkers.verdict import CheckResult, Kind
 from sim.histories.history import History
 from sim.histories.records import Began, Mark, Outcome
+from sim.plans.actions import Converse, Play
+from sim.plans.plan import Plan, plan_of
 from sim.wording import counted
 from sim.world.world import NEVER
 
@@ -84,15 +87,27 @@ class Incident:
 
 def narrate(history: History, result: CheckResult) -> list[str]:
     """Return a plain-text description of a run as a list of paragraphs."""
-    evidence = collect(history)
-    incidents = _chapters(evidence)
+    evidence, kills, plan = collect(history), kill_kind(history), plan_of(history)
+    incidents = _chapters(evidence, kills.words)
     reported = sorted(sorted(incidents, key=lambda incident: -incident.cost)[:INCIDENTS_MAX], key=lambda one: one.begin)
     lines = [_opening(history, evidence), *(incident.text for incident in reported)]
     if len(reported) < len(incidents):
         lines.append(f"Not shown: {counted(len(incidents) - len(reported), 'more fault period')} with less impact.")
-    if evidence.quiet_at is not None:
+    if evidence.quiet_at is not None and (plan is None or plan.faults):
         lines.append(f"{_at(evidence.quiet_at)} all faults are healed.")
-    return [*lines, _balance(evidence), _verdict(result)]
+    lines += [kills.explanation] if kills.explanation else []
+    lines += script_steps(plan)
+    return [*lines, _balance(evidence, plan), _verdict(result)]
+
+
+def script_steps(plan: Plan | None) -> list[str]:
+    """Return a line for each step of the scripts that a shrunk plan plays in part."""
+    excerpts = [each for each in (plan and plan.clients) or () if isinstance(each, Play) and each.steps]
+    if not excerpts:
+        return []
+    from sim.clients.script_steps import steps_in_words  # noqa: PLC0415 - the scripts are slow to load
+
+    return [f"{action.client}, {line}" for action in excerpts for line in steps_in_words(action)]
 
 
 def _opening(history: History, evidence: Evidence) -> str:
@@ -120,8 +135,8 @@ def _led_first(history: History, evidence: Evidence) -> str:
     return " No leader was ever elected." if is_simulated and not took else " Leadership was not recorded."
 
 
-def _chapters(evidence: Evidence) -> list[Incident]:
-    found, leaders = fault_intervals(evidence), _leaders(evidence)
+def _chapters(evidence: Evidence, killed: str) -> list[Incident]:
+    found, leaders = fault_intervals(evidence, killed), _leaders(evidence)
     bounds = [*stretches(found), (NEVER, NEVER)]
     return [_chapter(evidence, found, leaders, one, until) for one, (until, _) in pairwise(bounds)]
 
@@ -184,11 +199,12 @@ def _predicate(fault: FaultInterval) -> str:
     return f"{'' if fault.server else 'the cluster '}suffers a fault ({fault.what})"
 
 
-def _balance(evidence: Evidence) -> str:
+def _balance(evidence: Evidence, plan: Plan | None) -> str:
     """Return a summary of the publish outcomes and the deliveries."""
     became = Counter(fate for stream in evidence.publishes for fate in publish_outcomes(evidence, stream))
     if not became:
-        return f"Nothing was published.{_deliveries(evidence)}"
+        has_scripts = plan is not None and any(isinstance(each, Play | Converse) for each in plan.clients or ())
+        return f"Nothing was published{' outside of scripts' if has_scripts else ''}.{_deliveries(evidence)}"
     stored = became[PublishOutcome.ACKNOWLEDGED] + became[PublishOutcome.RETRIED]
     kept = (
         "acknowledged and stored"

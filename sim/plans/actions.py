@@ -313,7 +313,9 @@ class Play(_Action, tag="play", frozen=True):
     ``scripts`` names generated cases, such as ``streams/limits/*``, or random traces, such as ``random/streams/7`` and
     ``random/consumers/7``. ``replicas`` sets the replica count of the scripts' streams. If ``restarts`` is n, the
     streams use file storage, and all servers are restarted up to n times per script while the client is idle.
-    ``ending`` selects how the servers are stopped.
+    ``ending`` selects how the servers are stopped. The shrinker writes two more fields for an action with one script:
+    ``steps`` lists the steps to play, counted from 1, and ``restart_before`` lists steps before which the servers
+    restart if the client is idle.
     """
 
     client: Name
@@ -321,6 +323,8 @@ class Play(_Action, tag="play", frozen=True):
     replicas: Count = 1
     restarts: Number = 0
     ending: Ending = Ending.KILL
+    steps: tuple[Count, ...] = ()
+    restart_before: tuple[Count, ...] = ()
 
 
 @final
@@ -536,13 +540,7 @@ def _describe_examination(action: Examination) -> str:
         case Converse():
             return f"runs {counted(len(action.vectors), 'conformance vector')}"
         case Play():
-            killing = (
-                f", and {_ENDINGS[action.ending]} {counted(action.restarts, 'time')} per script"
-                if action.restarts
-                else ""
-            )
-            scripts = action.scripts[0] if len(action.scripts) == 1 else f"{len(action.scripts)} scripts"
-            return f"plays {scripts} with {_replicas(action.replicas)}{killing}"
+            return _playing(action)
         case Backup():
             before = f" after {counted(action.damaged, 'corrupted attempt')}" if action.damaged else ""
             how = " compressed" if action.compressed else ""
@@ -628,6 +626,15 @@ def _describe_ack_behaviour(work: Work) -> str:
         (work.ignore_one_in, f"never acknowledges one in {work.ignore_one_in}"),
     )
     return slowly + "".join(f", {words}" for often, words in manners if often)
+
+
+def _playing(action: Play) -> str:
+    scripts = action.scripts[0] if len(action.scripts) == 1 else f"{len(action.scripts)} scripts"
+    steps = f"{counted(len(action.steps), 'step')} of " if action.steps else ""
+    times = [f"{counted(action.restarts, 'time')} per script"] if action.restarts else []
+    times += [f"before step {number}" for number in action.restart_before]
+    restarts = f", and {_ENDINGS[action.ending]} {' and '.join(times)}" if times else ""
+    return f"plays {steps}{scripts} with {_replicas(action.replicas)}{restarts}"
 
 
 def _replicas(number: int) -> str:

@@ -11,14 +11,15 @@ from typing import Final, TypeAlias, final
 import msgspec
 
 from refjs.types.units import SECOND, Nanos
-from sim.analysis.fault_intervals import fault_intervals
+from sim.analysis.fault_intervals import FaultInterval, fault_intervals
+from sim.analysis.kills import KillKind, kill_kind
 from sim.analysis.lanes import groups, lanes
 from sim.analysis.outcomes import PublishOutcome, publish_outcomes
 from sim.checkers.evidence import Evidence, collect
 from sim.checkers.scope import summary, why_not
 from sim.checkers.verdict import CheckResult, Kind
 from sim.histories.history import History
-from sim.histories.records import Began
+from sim.histories.records import Began, Mark
 from sim.wording import counted, listed
 from sim.world.capture import Capture
 from sim.world.world import NEVER
@@ -127,7 +128,7 @@ def content(history: History, result: CheckResult, question: str = "") -> Conten
     evidence = collect(history)
     began = next(history.of(Began), _NOBODY)
     names, kinds, texts = _Words(), _Words(), _Words()
-    capture = history.capture
+    capture, kills = history.capture, kill_kind(history)
     return Content(
         scenario=began.scenario,
         question=question,
@@ -147,8 +148,7 @@ def content(history: History, result: CheckResult, question: str = "") -> Conten
         texts=texts.all(),
         fates=[fate.value for fate in PublishOutcome],
         faults=[
-            Fault(t.begin, t.end, t.server, str(t), "" if t.detail == t.what else t.detail)
-            for t in fault_intervals(evidence)
+            Fault(t.begin, t.end, t.server, str(t), _detail(t, kills)) for t in fault_intervals(evidence, kills.words)
         ],
         groups={group: _lanes(evidence, group, capture) for group in groups(evidence) or [""]},
         verdict=result.kind,
@@ -159,6 +159,12 @@ def content(history: History, result: CheckResult, question: str = "") -> Conten
         facts=_facts(evidence, began, capture),
         summary=summary(result),
     )
+
+
+def _detail(fault: FaultInterval, kills: KillKind) -> str:
+    if fault.mark is Mark.KILLED:
+        return fault.detail or kills.explanation
+    return "" if fault.detail == fault.what else fault.detail
 
 
 def _facts(evidence: Evidence, began: Began, capture: Capture | None) -> str:

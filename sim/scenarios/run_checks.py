@@ -11,7 +11,7 @@ from sim.checkers.catalogue import PROPERTY_IDS, check_history
 from sim.checkers.evidence import Bounds, Evidence, collect
 from sim.checkers.lost_messages import ELSEWHERE
 from sim.checkers.stale_reads import P15
-from sim.checkers.verdict import CheckResult, Finding, Kind, Verdict, conclude
+from sim.checkers.verdict import CheckResult, Finding, Kind, Verdict, conclude, violation
 from sim.clients.administrator import FLOOR_EVERY_NS
 from sim.clients.puller import LATE_NS
 from sim.faults import MisdirectedWrites
@@ -38,12 +38,15 @@ STANDS: Final = frozenset({"P4", "P5", "P8", "P10", "C5", "C8", "C9", "R2", "R9"
 """The properties that must hold even after disks are lost. Every property is in either ``STANDS`` or ``FOLLOWS``."""
 
 _RUNS: Final = {
-    "time": ("simulated time advances", Kind.STUCK),
-    "core": ("the core raises no exception and its assertions hold", Kind.SAFETY),
-    "server": ("no real server exits on its own or sends a malformed response", Kind.SAFETY),
-    "clients": ("the clients' setup requests succeed", Kind.STUCK),
+    "time": ("simulated time advances", Kind.STUCK, "the servers' timers", "time to advance"),
+    "core": ("the core raises no exception and its assertions hold", Kind.SAFETY, "the run", "no exception"),
+    "server": ("no server process exits on its own", Kind.SAFETY, "the run", "every server to keep running"),
+    "clients": ("the clients' setup requests succeed", Kind.STUCK, "the clients' setup", "every request to succeed"),
 }
-"""The ways in which a simulation run itself can fail, keyed by the names that ``Failed`` records use."""
+"""The ways in which a simulation run itself can fail, keyed by the names that ``Failed`` records use.
+
+Each has a title, a verdict, the step to name if the record names none, and the expected result.
+"""
 _APPLICATION: Final = {
     "assertion": ("the application's assertions hold", Kind.SAFETY),
     "exception": ("the application raises no other exception", Kind.SAFETY),
@@ -94,8 +97,10 @@ def _check_custom(history: History, checker: CustomChecker) -> Verdict:
 
 
 def _failure(failure: Failed) -> Verdict:
-    title, kind = _RUNS[failure.what]
-    return conclude(failure.what, title, list(map(Finding, failure.findings)), examined=1, kind=kind)
+    title, kind, step, expected = _RUNS[failure.what]
+    request = failure.request or step
+    findings = [violation(failure.at, request, expected=expected, actual=each) for each in failure.findings]
+    return conclude(failure.what, title, findings, examined=1, kind=kind)
 
 
 def _check_with_plan(history: History, properties: Iterable[str]) -> CheckResult:

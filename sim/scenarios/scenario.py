@@ -8,7 +8,6 @@ from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field
 from time import process_time
-from traceback import extract_tb
 from typing import Final, Protocol, TypeAlias, final
 
 import msgspec
@@ -24,6 +23,7 @@ from sim.histories.records import Began, Ended, Failed
 from sim.plans.actions import ADMINISTRATOR, Action, clients_of, usual
 from sim.plans.nemesis import Deployment, Nemesis
 from sim.plans.plan import BadPlanError, Plan, check
+from sim.scenarios.crashes import crash_record
 from sim.scenarios.run_checks import CustomChecker, check_run
 from sim.scenarios.survivable_faults import survivable
 from sim.world.capture import Capture
@@ -169,7 +169,7 @@ def run(scenario: Scenario, seed: int, plan: Plan | None = None, *, capture: boo
     except StuckError as error:
         history.add(Failed(world.now, "time", (str(error),)))
     except Exception as error:  # noqa: BLE001 - any exception in the core is a violation of this run only
-        history.add(Failed(world.now, "core", (_where(error),)))
+        history.add(crash_record(world.now, error))
     history = history.detached()
     spent = process_time() - started
     result = check_run(history, promised(scenario, plan), scenario.checkers)
@@ -222,16 +222,6 @@ def collect_garbage() -> None:
     between runs takes half as long as collecting them after the next run has allocated new objects.
     """
     gc.collect(0)
-
-
-def _where(error: Exception) -> str:
-    """Describe an exception and the place where it was first raised, before SimPy re-raised it."""
-    origin: BaseException = error
-    while origin.__cause__ is not None and origin.__cause__.__traceback__ is not None:
-        origin = origin.__cause__
-    frame = extract_tb(origin.__traceback__)[-1]
-    file = frame.filename.rpartition("/")[2]
-    return f"{type(error).__name__}: {error} ({file}:{frame.lineno}, in {frame.name})"
 
 
 def deploy(scenario: Scenario, world: World, history: History, plan: Plan) -> tuple[Network, Cluster]:

@@ -1,4 +1,4 @@
-"""Human-readable labels for network messages, used in diagrams of a run."""
+"""Human-readable labels for network messages, used in diagrams of a run and in violations."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ import re
 from dataclasses import dataclass
 from typing import Final, assert_never, final
 
+from refjs.cluster.events import PeerReceived, PeersReceived, SyncsDone
 from refjs.cluster.messages import (
     AccountNote,
     GroupAbandoned,
@@ -21,6 +22,7 @@ from refjs.cluster.messages import (
     PeerMessage,
     ServerStatus,
 )
+from refjs.engine.events import DeadlineReached, DiskSynced, Received
 from refjs.engine.router import RouteTo
 from refjs.raft.messages import (
     AppendAccepted,
@@ -35,6 +37,7 @@ from refjs.raft.messages import (
     TimeoutNow,
     VoteReply,
 )
+from refjs.types.message import Message as Published
 
 _SHOWN: Final = 240
 _ENTRIES_SHOWN: Final = 6
@@ -50,6 +53,30 @@ class Frame:
 
     kind: str
     text: str
+
+
+def of_event(event: object) -> str:
+    """Describe an event that a server handles, for the report of an exception."""
+    match event:
+        case Received():
+            sent = [_of_operation(each) for each in event.operations[:_ENTRIES_SHOWN]]
+            return f"{', '.join(sent)} from a client"
+        case PeerReceived() | PeersReceived():
+            messages = [event.message] if isinstance(event, PeerReceived) else event.messages
+            frames = [of_peer(each) for each in messages[:_ENTRIES_SHOWN]]
+            return "; ".join(f"a peer's message ({frame.kind}, {frame.text})" for frame in frames)
+        case DeadlineReached():
+            return "a timer"
+        case DiskSynced() | SyncsDone():
+            return "a completed fsync"
+        case _:
+            return f"the event {type(event).__name__}"
+
+
+def _of_operation(operation: object) -> str:
+    if isinstance(operation, Published):
+        return _readable(b"PUB %b %b" % (operation.subject, operation.body)).strip()
+    return type(operation).__name__.upper()
 
 
 def of_peer(message: PeerMessage) -> Frame:

@@ -18,6 +18,7 @@ from refjs.types.units import Nanos
 from sim.world.clock import Clock
 from sim.world.cues import Cue
 from sim.world.disk import Fate, PowerCut, SimDisk
+from sim.world.message_text import of_event
 from sim.world.world import NEVER, World
 
 E = TypeVar("E")
@@ -146,6 +147,9 @@ class Server(Generic[E]):
                 raise
             self.kill()  # a real server also exits if its disk is full at startup
             return
+        except Exception as error:
+            error.add_note(f"startup of {self.name}")
+            raise
         self._arm()
 
     def receive(self, event: E) -> None:
@@ -251,11 +255,13 @@ class Server(Generic[E]):
         self.steps += 1
         try:
             machine.step(event, self.clock.shows(self._world.now))
+            self._arm()
+            machine.watch()
         except PowerCut:
             self._end_in_write()
-            return
-        self._arm()
-        machine.watch()
+        except Exception as error:
+            error.add_note(f"{self.name} handling {of_event(event)}")
+            raise
 
     def _arm(self) -> None:
         """Schedule a timer for the node's next deadline, unless an earlier timer is already scheduled."""

@@ -6,6 +6,7 @@ import pytest
 
 from refjs.conform.families import cases
 from refjs.conform.families.recorded import key_of, recorded
+from sim.clients.recorded_responses import responses_to
 from sim.clients.scripts import all_recorded
 from tests.tools.recorded_answers import answers_to
 
@@ -14,6 +15,12 @@ from tests.tools.recorded_answers import answers_to
 def test_each_case_is_recorded_and_nothing_else() -> None:
     """A new or changed case, or one of the first random traces, has its answers written down with it."""
     assert {key_of(script.trace) for script in all_recorded()} == recorded().keys()
+
+
+@pytest.mark.long
+def test_each_digest_has_its_responses() -> None:
+    """The archive holds the responses behind the digests, so that a violation can show the expected one."""
+    assert [script.name for script in all_recorded()[::20] if responses_to(script) is None] == []
 
 
 @pytest.mark.parametrize("every", [20, pytest.param(1, marks=pytest.mark.slow)])

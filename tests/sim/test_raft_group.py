@@ -92,7 +92,7 @@ def test_what_the_core_raises_is_a_finding() -> None:
     outcome = run(replace(SAFE, deploy=fail), 1)
 
     assert outcome.result.kind is Kind.SAFETY
-    assert failed(outcome)[0].startswith("core: KeyError: 'a bug' (test_raft_group.py:")
+    assert "expected no exception, but at 0.000 s, KeyError: 'a bug' (test_raft_group.py:" in failed(outcome)[0]
 
 
 def test_a_debugger_may_quit() -> None:

@@ -1,7 +1,8 @@
-"""``python -m tests.tools.recorded_answers``: write ``refjs/conform/families/recorded.txt``.
+"""``python -m tests.tools.recorded_answers``: record the responses to every script, and their digests.
 
-It plays the cases that are new or changed, or with ``--anew`` all.  Whoever changes an answer on purpose lets
-nats-server meet the cases first (docs/conformance.md).
+The command writes ``refjs/conform/families/recorded.txt`` and ``sim/clients/recorded_responses.zip``. It plays the
+scripts that are new or changed, or all of them with ``--anew``. Before you accept changed responses, compare them with
+those of nats-server (docs/conformance.md).
 """
 
 from __future__ import annotations
@@ -10,28 +11,39 @@ import sys
 from argparse import ArgumentParser
 
 from refjs.conform.families.recorded import FILE, anywhere, digest_of, key_of, recorded
+from refjs.conform.traces.compare import Observations
 from refjs.conform.traces.run import play_here
 from refjs.conform.traces.trace import Trace, has_restarts
-from sim.clients.scripts import all_recorded
+from sim.clients.recorded_responses import responses_to, write_archive
+from sim.clients.scripts import Script, all_recorded
 
 
 def answers_to(trace: Trace) -> str:
     """Return the digest of what refjs answers."""
-    return digest_of(anywhere(play_here(trace), restarts=has_restarts(trace)))
+    return digest_of(_played(trace))
+
+
+def _played(trace: Trace) -> Observations:
+    return anywhere(play_here(trace), restarts=has_restarts(trace))
 
 
 def main() -> int:
-    """Write the file, and name the cases whose answers have changed."""
+    """Write both files, and name the scripts whose responses have changed."""
     parser = ArgumentParser(prog="python -m tests.tools.recorded_answers", description=__doc__)
     parser.add_argument("--anew", action="store_true", help="play all cases, which takes three minutes")
     again: bool = parser.parse_args().anew
-    known, digests = recorded(), dict[str, str]()
-    for name, trace in all_recorded():
-        key = key_of(trace)
-        digests[key] = answers_to(trace) if again or key not in known else known[key]
-        if digests[key] != known.get(key, digests[key]):
-            print(f"other answers: {name}")
+    known, digests, kept = recorded(), dict[str, str](), list[tuple[Script, Observations]]()
+    for script in all_recorded():
+        key, responses = key_of(script.trace), None if again else responses_to(script)
+        responses = _played(script.trace) if responses is None else responses
+        digest = digest_of(responses)
+        digests[key] = digest if again else known.get(key, digest)
+        if digest != known.get(key, digest):
+            print(f"other answers: {script.name}")
+        if digest == digests[key]:
+            kept.append((script, responses))
     FILE.write_text("".join(f"{key} {digest}\n" for key, digest in digests.items()), encoding="ascii")
+    write_archive(kept)
     return 0
 
 

@@ -201,7 +201,7 @@ def test_a_lone_server_that_answers_before_it_has_synced_is_objected_to(monkeypa
     outcome = run(SCENARIOS["fuzz"], 1, busy(1))
 
     assert outcome.result.kind is Kind.SAFETY
-    assert "with its stream at sequence 1 while it was durable only up to 0" in findings(outcome)[0]
+    assert re.search("expected sequence 1 to be durable first, .* only up to sequence 0", findings(outcome)[0])
 
 
 @pytest.mark.parametrize("seed", range(4))

@@ -2,22 +2,28 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
 from refjs.conform.traces.run import play_here
 from refjs.conform.traces.trace import Request
+from refjs.types.rng import Rng
 from sim import SCENARIOS, Plan, run
-from sim.clients.scripts import named, safe_restart_points, up_to
+from sim.clients.scripts import all_recorded, named, safe_restart_points, up_to
 from sim.histories.records import Mark, Marked, VectorPlayed
 from sim.mutants.operators import mutants_of
-from sim.mutants.patch import Mutant, applied
+from sim.mutants.patch import Mutant, Patch, applied, locate
+from sim.pictures.story import script_steps
 from sim.plans.actions import Ending, Play
-from sim.plans.plan import BadPlanError
+from sim.plans.plan import BadPlanError, parse_plan
 from sim.scenarios.scenario import Run
 from sim.shrinking import shrink
 from sim.world.setup import Setup
 
 ACKS = "consumers/acks/middle/ack/workqueue/explicit"
+ALONE = Setup(1, 50_000, quicker=8)
+FORGET_THE_TIME = "self.replica.stream.store.last_ts = None"
 WAITING = "consumers/pulls/batch=3,max_bytes=132/empty"
 
 
@@ -62,9 +68,12 @@ def test_a_plan_is_shrunk_to_the_script_that_goes_wrong() -> None:
     """Here the first, for all of them tell when the last message came."""
     scripts = ACKS, "streams/requests/delete-99/full/memory", WAITING
     with applied(left_out("refjs.stream.store", "self.last_ts = message.ts")):
-        *_, last = shrink(played(1, *scripts), lambda plan: run(SCENARIOS["traces"], plan.seed or 0, plan))
+        small, action = shrunk(played(1, *scripts))
 
-    assert [action.scripts for action in last.best.plan.clients or () if isinstance(action, Play)] == [(ACKS,)]
+    assert action.scripts == (ACKS,)
+    assert 0 < len(action.steps) < len(named(ACKS)[0].trace.steps)
+    assert " as recorded, but " in findings(small)[0]
+    assert run(SCENARIOS["traces"], small.seed, small.plan).result.kind == "ok"
 
 
 def test_what_only_a_restart_shows_is_found() -> None:
@@ -80,7 +89,62 @@ def test_a_reference_that_goes_wrong_does_not_take_the_judge_along() -> None:
     with applied(left_out("refjs.stream.store", "self.last_ts = message.ts")):
         (finding,) = findings(played(1, "streams/requests/delete-99/full/memory"))
 
-    assert "the recorded nats-server responses" in finding
+    assert finding.startswith("state.last_ts in the response to step ")
+    assert "(request $JS.API.STREAM.INFO.S" in finding
+    assert re.search(
+        r'expected "<\d+ ms>" as recorded, but at 5\.\d+ s, the client got "0001-01-01T00:00:00Z"$', finding
+    )
+
+
+def shrunk(failing: Run) -> tuple[Run, Play]:
+    *_, last = shrink(failing, lambda plan: run(SCENARIOS["traces"], plan.seed or 0, plan))
+    (action,) = last.best.plan.clients or ()
+    assert isinstance(action, Play)
+    return last.best, action
+
+
+def test_steps_and_restarts_are_removed_from_a_script() -> None:
+    """Only the steps and the restart that the wrong response needs remain, and the plan passes without the bug."""
+    forgetting = Patch("refjs.replica.stream_log", function="StreamLog._replay", append=FORGET_THE_TIME)
+    with applied(locate(forgetting)):
+        small, action = shrunk(played(1, ACKS, restarts=20))
+
+    assert (action.steps, action.restarts, action.restart_before) == ((1, 4, 13), 0, (13,))
+    assert findings(small)[0].startswith(f"state.last_ts in the response to step 13 of {ACKS} by x1 (request $JS.API.")
+    assert "restarted before step 13): expected " in findings(small)[0]
+    assert script_steps(small.plan)[1:3] == ["x1, step 4, at 36 ms: publish 'a' to x.a", "x1, the servers restart"]
+    assert run(SCENARIOS["traces"], small.seed, parse_plan(small.plan.dump())).result.kind == "ok"
+
+
+def test_an_exception_names_the_request_and_the_assertion() -> None:
+    """A failed assertion of the core is reported with the event that the server was handling."""
+    with applied(locate(Patch("refjs.consumer.consumer", "+= 1", "+= 2", function="Consumer.stored"))):
+        (finding,) = played(1, ACKS).result.verdicts[0].findings
+
+    assert re.match(r"n1 handling .*PUB \S+ \w from a client: expected no exception, but at 5\.\d+ s, ", finding)
+    assert "the assertion `num_pending == expected` failed" in finding
+
+
+@pytest.mark.parametrize("every", [pytest.param(401, marks=pytest.mark.long), pytest.param(7, marks=pytest.mark.slow)])
+def test_any_steps_of_a_script_pass_without_a_bug(every: int) -> None:
+    """The recorded responses are compared only as far as the omitted steps cannot have changed them."""
+    rng, failed = Rng(every), list[str]()
+    for script in all_recorded()[::every]:
+        steps = tuple(number for number in range(1, len(script.trace.steps) + 1) if number == 1 or rng.below(5))
+        plan = Plan(1, 15_000 + script.trace.end, (), (Play(5_000, "x1", (script.name,), steps=steps),), ALONE)
+        failed += [f"{steps}: {each}" for each in findings(run(SCENARIOS["traces"], 1, plan))]
+
+    assert failed == []
+
+
+@pytest.mark.parametrize(
+    ("scripts", "steps", "says"),
+    [((ACKS,), (99,), "names step 99, but .* has 13 steps"), (("streams/limits/*",), (1,), "must name one script")],
+)
+def test_steps_that_do_not_exist_are_refused(scripts: tuple[str, ...], steps: tuple[int, ...], says: str) -> None:
+    """The error says what is wrong with the action."""
+    with pytest.raises(BadPlanError, match=says):
+        run(SCENARIOS["traces"], 1, Plan(1, 9_000, (), (Play(5_000, "x1", scripts, steps=steps),), ALONE))
 
 
 def test_no_server_is_killed_while_a_pull_waits() -> None:

@@ -41,7 +41,7 @@ def test_another_answer_is_objected_to() -> None:
         played = talked(1, Converse(5_000, "x1", ("STR-DUP-001/1",)))
 
     (broken,) = [verdict for verdict in played.result.verdicts if verdict.property_id == "M5"]
-    assert "STR-DUP-001/1 (x1 started it at 5.000 s)" in broken.findings[0]
+    assert "of STR-DUP-001/1 by x1 (publish " in broken.findings[0]
 
 
 def test_conversations_follow_one_another_while_others_work() -> None:

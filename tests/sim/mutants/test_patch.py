@@ -20,7 +20,7 @@ from sim.mutants.campaign import scenario_of
 from sim.mutants.patch import CATALOGUE, Patch, Source, applied, code_of, load, locate, path_of, read_patches, source_of
 from tests.hunting.broken_rules import BROKEN
 
-PATCHES = [*read_patches(CATALOGUE), *BROKEN]
+PATCHES = [*read_patches(CATALOGUE), *read_patches(CATALOGUE.with_name("planted.yaml")), *BROKEN]
 WINDOW = "refjs.stream.duplicate_window"
 APPENDING = {"module": WINDOW, "sound": "self.ages.append(msg_id)", "faulty": "pass"}
 SMALL = Source('''

@@ -4,7 +4,11 @@ from __future__ import annotations
 
 import re
 
+import pytest
+
+from sim import SCENARIOS, Plan, run
 from sim.checkers.catalogue import PROPERTY_IDS, check_history
+from sim.faults import Kill
 from sim.histories.history import History
 from sim.histories.records import (
     Action,
@@ -17,6 +21,8 @@ from sim.histories.records import (
     StreamTerms,
 )
 from sim.pictures.story import INCIDENTS_MAX, narrate
+from sim.report.content import content
+from sim.world.setup import Setup
 from tests.sim.histories import SECOND, acked, history, holds, led, quiet, unknown
 from tests.tools.tidy import ROOT
 
@@ -24,6 +30,23 @@ from tests.tools.tidy import ROOT
 def told(run: History) -> list[str]:
     """The story of a history, judged by whether anything was lost."""
     return narrate(run, check_history(run, properties=["P3", "P10"]))  # there are no batches to judge
+
+
+@pytest.mark.parametrize(
+    ("routes_end", "words", "says"),
+    [(False, "is killed silently for", "wait for an election timeout"), (True, "is killed for", "notice at once")],
+)
+def test_the_story_and_the_report_say_which_kind_of_kill_it_was(*, routes_end: bool, words: str, says: str) -> None:
+    """Clients wait for seconds after a silent kill, and for milliseconds if the routes close."""
+    plan = Plan(3_000, 4_000, (Kill(2_000, 500, "n1"),), (), Setup(quicker=8, routes_end=routes_end))
+    done = run(SCENARIOS["leader_crash"], 1, plan)
+
+    story, (fault,) = " ".join(narrate(done.history, done.result)), content(done.history, done.result).faults
+
+    assert words in story
+    assert says in story
+    assert ("silently" in fault.text) != routes_end
+    assert says in fault.detail
 
 
 def test_a_crash_is_told_with_its_consequences() -> None:

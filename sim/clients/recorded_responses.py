@@ -1,0 +1,55 @@
+"""The full responses behind the digests in ``refjs.conform.families.recorded``.
+
+A digest shows that a script got a wrong response, but not which one. If a bug affects the reference server too, only
+this archive can supply the expected response. The archive is read only after a digest has differed.
+``python -m tests.tools.recorded_answers`` keeps it current.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Mapping
+from functools import lru_cache
+from pathlib import Path
+from typing import Final
+from zipfile import ZIP_LZMA, ZipFile, ZipInfo
+
+from refjs.conform.families.recorded import digest_of, key_of, recorded
+from refjs.conform.traces.compare import Observations
+from sim.clients.scripts import Script
+
+ARCHIVE: Final = Path(__file__).with_suffix(".zip")
+
+_RANDOM_PER_FILE: Final = 200
+
+
+def responses_to(script: Script) -> Observations | None:
+    """Return a script's recorded responses, or None if the archive has none that match the recorded digest."""
+    key = key_of(script.trace)
+    line = _read(_file_of(script.name)).get(key)
+    responses: Observations | None = None if line is None else json.loads(line)
+    return responses if responses is not None and digest_of(responses) == recorded().get(key) else None
+
+
+def write_archive(scripts: Iterable[tuple[Script, Observations]]) -> None:
+    """Replace the archive. The same responses always give the same bytes."""
+    files: dict[str, list[str]] = {}
+    for script, responses in scripts:
+        files.setdefault(_file_of(script.name), []).append(f"{key_of(script.trace)} {json.dumps(responses)}\n")
+    with ZipFile(ARCHIVE, "w") as archive:
+        for name, lines in files.items():
+            archive.writestr(ZipInfo(name), "".join(lines), ZIP_LZMA)
+    _read.cache_clear()
+
+
+def _file_of(name: str) -> str:
+    """Return the file that holds a script's responses. Similar scripts share a file, so that they compress well."""
+    first, second, *rest = name.split("/")
+    return f"{first}-{second}-{int(rest[0]) // _RANDOM_PER_FILE}" if first == "random" else f"{first}-{second}"
+
+
+@lru_cache(maxsize=4)
+def _read(name: str) -> Mapping[str, str]:
+    with ZipFile(ARCHIVE) as archive:
+        lines = archive.read(name).decode().splitlines() if name in archive.namelist() else []
+    return dict(line.split(" ", 1) for line in lines)

@@ -1,0 +1,187 @@
+"""Selects some of a script's steps, and describes a wrong response in terms of the step that caused it.
+
+Steps are numbered from 1, as in the whole script, so a step keeps its number while the script is shrunk.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Sequence
+from typing import Final, NamedTuple, assert_never
+
+import msgspec
+
+from refjs.conform.matching import Json
+from refjs.conform.traces.compare import Mismatch, Observations, body_of
+from refjs.conform.traces.trace import MARK, Ack, Confirm, Request, Restart, Step, Subscribe, Trace, Unsubscribe
+from refjs.subject.grammar import matches
+from sim.clients.scripts import Script, named
+from sim.plans.actions import Play
+from sim.plans.plan import BadPlanError
+from sim.wording import clipped, counted
+
+_READ: Final = re.compile(r"\$JS\.API\.(STREAM\.(INFO|MSG\.GET|NAMES|LIST)|CONSUMER\.(INFO|NAMES|LIST)|DIRECT\.GET)\b")
+_AUDIT: Final = b"$JS.EVENT.ADVISORY.API"
+"""The subject on which even a read or a rejected request is announced."""
+_PLACE: Final = re.compile(r"\[(\d+)\]\.?(?:json\.)?(.*)")
+_TIME: Final = re.compile(r"@(-?\d+)")
+_FIELDS: Final = {"at": "arrival time", "json": "JSON body", "text": "payload", "reply": "reply subject"}
+
+
+class WrongResponse(NamedTuple):
+    """The first wrong response to a script. ``at_ms`` is its time since the script began, if it arrived."""
+
+    place: str
+    expected: str
+    actual: str
+    request: str
+    at_ms: int | None = None
+
+
+def numbers_of(script: Script, action: Play) -> Sequence[int]:
+    """Return the numbers of the steps that ``action`` plays. Raise ``BadPlanError`` if it names a missing step."""
+    count = len(script.trace.steps)
+    last = max((*action.steps, *action.restart_before), default=0)
+    if last > count:
+        raise BadPlanError(
+            f"`play` at {action.at_ms} ms names step {last}, but {script.name} has {counted(count, 'step')}"
+        )
+    return sorted(set(action.steps)) or range(1, count + 1)
+
+
+def only_script(action: Play) -> Script | None:
+    """Return the script that ``action`` plays, or None if it plays several."""
+    scripts = named(action.scripts[0]) if len(action.scripts) == 1 else []
+    return scripts[0] if len(scripts) == 1 else None
+
+
+def excerpt(trace: Trace, numbers: Sequence[int]) -> Trace:
+    """Return a trace with only the given steps, each at its original time."""
+    return Trace(steps=[trace.steps[number - 1] for number in numbers], end=trace.end)
+
+
+def comparable(trace: Trace, numbers: Sequence[int], recorded: Observations, heard: Observations) -> list[Observations]:
+    """Return the parts of the responses to a whole trace (``recorded``) and to an excerpt (``heard``) that must agree.
+
+    The recorded responses apply to the excerpt only until the first omitted step that may have changed the server's
+    state.
+    """
+    omitted = [step for number, step in enumerate(trace.steps, 1) if number not in numbers]
+    subjects = [step.subject.encode() for step in excerpt(trace, numbers).steps if isinstance(step, Subscribe)]
+    is_audited = any(matches(subject, _AUDIT) for subject in subjects)
+    changes = [step.at for step in omitted if is_audited or not _changes_nothing(step, recorded)]
+    end = min(changes, default=trace.end + 1)
+    lanes = [_lane(step) for step in excerpt(trace, numbers).steps if step.at < end]
+    return [{lane: _before(end, each.get(lane, [])) for lane in lanes} for each in (recorded, heard)]
+
+
+def _changes_nothing(step: Step, recorded: Observations) -> bool:
+    """Return whether a step is a read, a subscription to advisories, or an API request that the server rejected."""
+    if isinstance(step, Subscribe):
+        return step.subject.startswith("$JS.EVENT.")
+    if not isinstance(step, Request) or not step.subject.startswith("$JS.API."):
+        return False
+    return _READ.match(step.subject) is not None or any(
+        "error" in body_of(each) for each in recorded.get(step.lane, ())
+    )
+
+
+def _before(end: int, messages: Sequence[Json]) -> list[Json]:
+    """Return the messages that are known to have arrived before the time ``end``. A heartbeat has no time."""
+    return [each for each in messages if (at := _arrival(each)) is not None and at < end]
+
+
+def _arrival(message: Json) -> int | None:
+    found = _TIME.fullmatch(str(message.get("at"))) if isinstance(message, dict) else None
+    return None if found is None else int(found[1])
+
+
+def _lane(step: Step) -> str:
+    return "" if isinstance(step, Restart) else step.lane
+
+
+def wrong_response(trace: Trace, mismatch: Mismatch, heard: Observations, source: str) -> WrongResponse:
+    """Describe a mismatch. ``trace`` is the whole script, and ``source`` says where the expected value comes from."""
+    found = _PLACE.fullmatch(mismatch.place)
+    index, field = (0, mismatch.place) if found is None else (int(found[1]), found[2])
+    expected, actual = _contrasted(mismatch.ours, mismatch.theirs, is_message=not field)
+    steps = [(number, step) for number, step in enumerate(trace.steps, 1) if _lane(step) == mismatch.lane]
+    if not steps:
+        return WrongResponse("the connection", f"{expected} {source}", actual, "")
+    number, step = steps[0]
+    is_only = not index and not isinstance(step, Subscribe)
+    place = f"the response to step {number}" if is_only else f"message {index + 1} for step {number}"
+    messages = heard.get(mismatch.lane, [])
+    return WrongResponse(
+        f"{_FIELDS.get(field, plain(field))} in {place}" if field else place,
+        f"{expected} {source}",
+        actual,
+        step_in_words(step),
+        _arrival(messages[index]) if index < len(messages) else None,
+    )
+
+
+def _contrasted(expected: Json, actual: Json, *, is_message: bool) -> tuple[str, str]:
+    """Format two different values without the fields that they share."""
+    if isinstance(expected, dict) and isinstance(actual, dict):
+        if expected.keys() == actual.keys():
+            return f"the field order {', '.join(expected)}", f"the order {', '.join(actual)}"
+        only = {name: value for name, value in expected.items() if name not in actual}
+        extra = {name: value for name, value in actual.items() if name not in expected}
+        return (
+            _shown(only) if only else f"no field {', '.join(extra)}",
+            _shown(extra) if extra else f"no field {', '.join(only)}",
+        )
+    if isinstance(expected, list) and isinstance(actual, list):
+        none = "no such message" if is_message else "no such element"
+        return _shown(expected[0]) if expected else none, _shown(actual[0]) if actual else none
+    return _shown(expected), _shown(actual)
+
+
+def plain(text: str) -> str:
+    """Replace a script's unique prefix with ``x`` in subjects, and remove it from names."""
+    return text.replace(f"{MARK}.", "x.").replace(MARK, "")
+
+
+def _shown(value: Json) -> str:
+    return clipped(_TIME.sub(r"<\1 ms>", plain(json.dumps(value))))
+
+
+def step_in_words(step: Step) -> str:
+    """Describe a step with the subject, the headers and the body that it sends."""
+    match step:
+        case Request():
+            headers = "".join(f" [{name}: {value}]" for name, value in step.headers.items())
+            body = step.text if step.json is None else msgspec.json.encode(step.json).decode()
+            if step.subject.startswith("$JS."):
+                words = f"request {step.subject}{headers} {body}"
+            else:
+                words = f"publish {body!r} to {step.subject}{headers}"
+        case Subscribe():
+            words = f"subscribe to {step.subject}" + (f" in queue group {step.queue}" if step.queue else "")
+        case Unsubscribe():
+            words = "unsubscribe"
+        case Ack():
+            which = f"delivery {step.nth + 1}" if step.nth >= 0 else f"delivery {-step.nth} from the end"
+            words = f"reply {step.text or '+ACK'} to {which} of {step.consumer}"
+        case Confirm():
+            words = "reply to the flow control request"
+        case Restart():
+            words = "restart the server"
+        case _:
+            assert_never(step)
+    return clipped(plain(words).strip())
+
+
+def steps_in_words(action: Play) -> list[str]:
+    """Return a line for each step and each restart of an action that plays selected steps of one script."""
+    script = only_script(action) if action.steps else None
+    if script is None:
+        return []
+    lines: list[str] = []
+    for number in numbers_of(script, action):
+        step = script.trace.steps[number - 1]
+        lines += ["the servers restart"] if number in action.restart_before else []
+        lines.append(f"step {number}, at {step.at} ms: {step_in_words(step)}")
+    return lines
