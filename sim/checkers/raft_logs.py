@@ -255,8 +255,8 @@ def _parted(found: Unequal) -> Finding:
     """Describe a field that differs between a server's memory and a second server, or its own log, disk or snapshot."""
     request = f"{found.field} in {found.group} at log index {found.index}"
     if found.other in ("", "its disk"):
-        expected = f"{found.here} as in the memory of {found.server}"
-        actual = f"{'a restart from its disk' if found.other else 'its own snapshot'} restored {found.there}"
+        expected = f"{found.here or 'none'} as in the memory of {found.server}"
+        actual = f"{'a restart from its disk' if found.other else 'its own snapshot'} restored {found.there or 'none'}"
     else:
         source = "as the log implies" if found.other == "its log" else f"as on {found.other}"
         expected, actual = f"{found.there} {source}", f"{found.server} had {found.here}"

@@ -51,7 +51,7 @@ class Requester:
             raise RunOverError
         answer = heard[0] if heard else NoAnswer.TIMED_OUT
         if not isinstance(answer, MsgReceived) or no_responders(answer):
-            what = "no responders" if isinstance(answer, MsgReceived) else answer.value
+            what = "no responders" if isinstance(answer, MsgReceived) else f"no response ({answer.value})"
             raise UnexpectedResponseError(f"a response to {subject}", what)
         return answer.payload
 
