@@ -232,7 +232,7 @@ def consumers_within_streams(evidence: Evidence) -> Verdict:
     """R12: check that no consumer has delivered or acknowledged a sequence beyond the end of its stream.
 
     If a consumer's start sequence is beyond the end of the stream, the consumer may be positioned just before that
-    start sequence.
+    start sequence. The same applies to the sequence in a reset request.
     """
     positions = evidence.of(Position)
     findings = [
@@ -243,9 +243,17 @@ def consumers_within_streams(evidence: Evidence) -> Verdict:
             actual=f"the consumer was at sequence {max(p.delivered, p.floor)}",
         )
         for p in positions
-        if max(p.delivered, p.floor) > max(p.last_seq, p.start - 1)
+        if max(p.delivered, p.floor) > max(p.last_seq, p.start - 1) and not _was_reset_to(evidence, p)
     ]
     return conclude("R12", R12, findings, examined=len(positions))
+
+
+def _was_reset_to(evidence: Evidence, position: Position) -> bool:
+    """Return whether the plan resets a consumer to the sequence that follows its final position."""
+    subject = f"CONSUMER.RESET.{position.consumer.replace('/', '.')}"
+    request = subject, {"seq": max(position.delivered, position.floor) + 1}
+    actions = () if evidence.plan is None else evidence.plan.clients or ()
+    return any(isinstance(action, Vary) and request in action.requests for action in actions)
 
 
 def _lagging_servers(evidence: Evidence, after: str) -> list[tuple[str, Finding]]:

@@ -26,6 +26,7 @@ from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND
 from sim.clients.application import Application
 from sim.clients.link import SimulatedLink
+from sim.clients.missing_streams import as_on_one_server
 from sim.clients.recorded_responses import responses_to
 from sim.clients.requester import RunOverError
 from sim.clients.script_steps import WrongResponse, comparable, excerpt, numbers_of, only_script, wrong_response
@@ -104,7 +105,8 @@ class ScriptPlayer:
         wrong: WrongResponse | None = None
         if not self._is_standalone or known != digest_of(actual):  # skip the reference server on a match
             expected = anywhere(try_here(baseline), restarts=restarts)
-            actual = actual if self._is_standalone else up_to(faulted.end, actual, expected)
+            if not self._is_standalone:
+                actual = as_on_one_server(baseline, expected, up_to(faulted.end, actual, expected))
             wrong = self._difference(script, baseline, expected, actual, known)
         if wrong is None and len(numbers) < len(script.trace.steps):
             wrong = _unlike_recording(script, numbers)

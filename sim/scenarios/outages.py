@@ -18,6 +18,8 @@ _ELECTIONS_MS: Final = 6_500
 """A time that exceeds the limit of property L6 for electing a leader."""
 _SERVING_MS: Final = 16_500
 """A time that exceeds the limit of property L6 for acknowledging a publish."""
+_ACK_WAIT_MS: Final = QUIET_MS // 4
+"""An ack wait that is short enough for a lost delivery to be repeated before the run ends."""
 
 
 def generate(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
@@ -38,7 +40,7 @@ def generate(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
     heal_ms = at + outage[0].lasting_ms
     clients = (
         AddStream(BEGIN_MS, "S1", one(rng, (3, setup.servers))),
-        AddConsumer(BEGIN_MS, "S1", "c"),
+        AddConsumer(BEGIN_MS, "S1", "c", {"ack_wait": _ACK_WAIT_MS * MILLISECOND}),
         Publish(0, "p1", 1_000, 400, stream="S1"),
         Pull(0, "q1", stream="S1", consumer="c"),
     )

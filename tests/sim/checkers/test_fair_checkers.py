@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Any, Final
 
 import pytest
 
+from refjs.conform.traces.run import try_here
+from refjs.conform.traces.trace import Request, Trace
 from sim.checkers.catalogue import check_history
 from sim.checkers.verdict import CheckResult, Kind
+from sim.clients.missing_streams import as_on_one_server
 from sim.histories.history import History
 from sim.histories.records import (
     AckConfirmed,
@@ -347,3 +350,14 @@ def test_what_may_go_excuses_nothing_else(name: str) -> None:
     property_id, records = ILL[name]
 
     assert property_id in [verdict.property_id for verdict in judged(records).verdicts if verdict.kind is not Kind.OK]
+
+
+def test_a_cluster_may_not_deny_a_stream_that_exists() -> None:
+    """M5 accepts "stream not found" for a malformed request only if the stream is really missing."""
+    create = Request(at=0, lane="create", subject="$JS.API.STREAM.CREATE.%S", json={"name": "%S"})
+    gets = [Request(at=12, lane=name, subject=f"$JS.API.STREAM.MSG.GET.%{name}") for name in "ST"]
+    trace = Trace(steps=[create, *gets], end=50)
+    denial: Any = [{"json": {"error": {"code": 404, "err_code": 10059}}}]
+    expected = try_here(trace)
+
+    assert as_on_one_server(trace, expected, {"S": denial, "T": denial}) == {"S": denial, "T": expected["T"]}
