@@ -168,7 +168,7 @@ class ServerProcess(ABC):
                 stdout=log,
                 stderr=log,
                 cwd=self.home,
-                env=self.environment(),
+                env={**self.environment(), "TMPDIR": str(self.home)},  # The default store directory is below TMPDIR.
             )
         weakref.finalize(self, _reap, self._process)
 
