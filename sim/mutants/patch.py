@@ -295,15 +295,24 @@ class TimeLimitError(BaseException):
 
 @contextmanager
 def time_limit(seconds: float) -> Iterator[None]:
-    """Raise ``TimeLimitError`` after ``seconds`` of CPU time, because a mutant can loop forever."""
+    """Raise ``TimeLimitError`` after ``seconds`` of CPU time, because a mutant can loop forever.
+
+    Python discards an exception that is raised in a finalizer. The error is therefore raised again every second, and
+    at the end of the block.
+    """
+    is_over = False
 
     def end(*_signal: object) -> None:
+        nonlocal is_over
+        is_over = True
         raise TimeLimitError
 
     before = signal.signal(signal.SIGPROF, end)
-    signal.setitimer(signal.ITIMER_PROF, seconds)
+    signal.setitimer(signal.ITIMER_PROF, seconds, 1)
     try:
         yield
     finally:
         signal.setitimer(signal.ITIMER_PROF, 0)
         signal.signal(signal.SIGPROF, before)
+    if is_over:
+        raise TimeLimitError

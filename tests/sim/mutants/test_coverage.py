@@ -69,6 +69,7 @@ def test_of_faults_that_share_a_run_only_the_one_at_fault_is_objected_to(monkeyp
     assert [row.killed for row in rows] == [1, 0]
 
 
+@pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # The limit can expire in a finalizer.
 def test_a_fault_that_never_ends_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
     """A run that takes much longer than that of the sound core counts as one to which a judge objects."""
     monkeypatch.setattr("sim.mutants.coverage._SLOWDOWN_MAX", 0)

@@ -7,8 +7,10 @@ import builtins
 import dis
 import json
 import re
+from contextlib import suppress
 from functools import cache
 from importlib import import_module
+from itertools import count
 from pathlib import Path
 from types import CodeType
 
@@ -17,7 +19,20 @@ import pytest
 from refjs.stream.duplicate_window import DuplicateWindow
 from sim.bad_input import BadInputError
 from sim.mutants.campaign import scenario_of
-from sim.mutants.patch import CATALOGUE, Patch, Source, applied, code_of, load, locate, path_of, read_patches, source_of
+from sim.mutants.patch import (
+    CATALOGUE,
+    Patch,
+    Source,
+    TimeLimitError,
+    applied,
+    code_of,
+    load,
+    locate,
+    path_of,
+    read_patches,
+    source_of,
+    time_limit,
+)
 from tests.hunting.broken_rules import BROKEN
 
 PATCHES = [*read_patches(CATALOGUE), *read_patches(CATALOGUE.with_name("planted.yaml")), *BROKEN]
@@ -124,3 +139,9 @@ def test_a_bad_patch_is_refused(tmp_path: Path, patches: list[object], says: str
 
     with pytest.raises(BadInputError, match=says), applied(*load(tmp_path / "patches.json")):
         pass
+
+
+def test_a_time_limit_is_reported_although_its_error_was_discarded() -> None:
+    """Python discards the error if the limit expires in a finalizer."""
+    with pytest.raises(TimeLimitError), time_limit(0.001), suppress(TimeLimitError):
+        any(range(0) for _ in count())
