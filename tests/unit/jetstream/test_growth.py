@@ -7,8 +7,10 @@ executed line for each of them.
 from __future__ import annotations
 
 import json
+from collections import Counter
 from collections.abc import Callable, Iterable
-from functools import partial
+from functools import partial, reduce
+from operator import and_
 from pathlib import Path
 from typing import Final, TypeAlias
 
@@ -22,7 +24,7 @@ from refjs.server.machine.files import FileDisk
 from refjs.testing.virtual import VirtualServer
 from refjs.wire import client as wire
 from tests.support.cluster_net import cluster
-from tests.support.work import lines_run
+from tests.support.work import lines_run, runs_by_line
 
 pytestmark = pytest.mark.skipif(COMPILED, reason="compiled code cannot be traced")
 
@@ -116,10 +118,10 @@ def test_more_streams_add_no_work(security: SecurityConfig, bounds: JetStreamBou
     """Every request about one stream does the same work, however many other streams the account has."""
     server = VirtualServer(BrokerOptions(security=security, bounds=bounds, incremental=True))
     ask = _client(server)
-    few = _work(ask, map(_stream_steps, "AB"))
+    few = _work(ask, [_stream_steps("A")] * 2)
     for number in range(_MANY):
         _add(ask, _stream_steps(f"S{number}"), 2)
-    _assert_no_growth(few, _work(ask, map(_stream_steps, "AB")))
+    _assert_no_growth(few, _work(ask, [_stream_steps("A")] * 2))
     server.broker.check_invariants()
 
 
@@ -130,7 +132,7 @@ def test_more_accounts_add_no_work() -> None:
         server = VirtualServer(BrokerOptions(security=_security(_LIMITS, accounts), bounds=_MACHINE))
         for number in range(1, accounts):
             _add(_client(server, f"u{number}"), _stream_steps("S"), 1)
-        counts.append(_work(_client(server), map(_stream_steps, "AB")))
+        counts.append(_work(_client(server), [_stream_steps("A")] * 2))
     _assert_no_growth(*counts)
 
 
@@ -163,7 +165,10 @@ def test_a_restart_is_linear(tmp_path: Path) -> None:
 
 @pytest.mark.long
 def test_more_streams_add_no_work_in_a_cluster() -> None:
-    """The three servers together do the same work for a request, however many other replicated streams exist."""
+    """No line runs once more for each other replicated stream while the three servers handle a request.
+
+    The totals cannot be compared, because a random leader may add a hop between servers.
+    """
     net = cluster(security=_security(_LIMITS), in_parts=True)
     client = net.connect("n1", "u0")
 
@@ -171,13 +176,17 @@ def test_more_streams_add_no_work_in_a_cluster() -> None:
         client.ask(subject, json.dumps(body).encode())
         net.run(20_000_000)
 
-    def rounds(prefix: str) -> list[Steps]:
-        return [_stream_steps(f"{prefix}{number}", 3) for number in range(6)]
+    def least_runs(prefix: str) -> dict[str, Counter[tuple[str, int]]]:
+        rounds = [_stream_steps(f"{prefix}{number}", 3) for number in range(6)]
+        counts = [{name: runs_by_line(partial(ask, *request)) for name, request in steps.items()} for steps in rounds]
+        return {name: reduce(and_, (each[name] for each in counts)) for name in counts[0]}
 
-    few = _work(ask, rounds("A"))
+    few = least_runs("A")
     for number in range(_MANY):
         _add(ask, _stream_steps(f"S{number}", 3), 2)
     assert client.api("INFO")["streams"] == _MANY
-    _assert_no_growth(few, _work(ask, rounds("B")))
+    grown = {name: many - few[name] for name, many in least_runs("B").items()}
+    assert all(few.values())
+    assert [(name, line) for name in grown for line, runs in grown[name].items() if runs >= _MANY - 5] == []
     for node in net.nodes.values():
         node.check_invariants()
