@@ -13,12 +13,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final, final
 
-from refjs.server.conf.parser import parse_file
+from refjs.server.conf.parser import parse_text
 from refjs.server.conf.values import ConfigError, Content, Date, Value
 from refjs.testing.sockets import LOOPBACK
 from sim.bad_input import BadInputError
 from sim.cluster.configuration import OPERATOR
 from sim.real.processes import RealHost
+from sim.whatif.nats_conf import without_values
 from sim.world.settings import ServerSettings
 
 _TUNING: Final = {
@@ -70,9 +71,11 @@ class Tuning:
 def read_tuning(path: Path) -> Tuning:
     """Read an operator's configuration file, or raise ``BadInputError`` if it is invalid."""
     try:
-        top = parse_file(str(path), os.environ)
+        top = parse_text(path.read_text("utf-8", "replace"), str(path), os.environ)
+    except OSError as error:
+        raise BadInputError(f"cannot read the configuration {path}: {error.strerror}") from None
     except ConfigError as error:
-        raise BadInputError(f"cannot read the configuration {path}: {error}") from None
+        raise BadInputError(without_values(str(error), str(path))) from None
     blocks: dict[str, dict[str, object]] = {}
     ignored: list[str] = []
 

@@ -60,10 +60,10 @@ def parse_config(text: str, path: str) -> dict[str, Value]:
     try:
         return parse_text(text, path, _Environment())
     except ConfigError as error:
-        raise BadSettingsError(_without_values(str(error), path)) from None
+        raise BadSettingsError(without_values(str(error), path)) from None
 
 
-def _without_values(error: str, path: str) -> str:
+def without_values(error: str, path: str) -> str:
     """Reduce a parser error to its file and line, because the rest of the error may quote a password."""
     includes = _INCLUDE.match(error)
     assert includes is not None, "the pattern matches the empty string"
@@ -73,7 +73,8 @@ def _without_values(error: str, path: str) -> str:
     where = f"{includes[1]}, which {path} includes," if includes[1] else path
     line = _LINE.match(rest)
     at = f" on line {line[line.lastindex or 0]}" if line else ""
-    return f"{where} has a syntax error{at}; `nats-server -t -c FILE` shows the details, which may include secrets"
+    problem = "an unset variable" if rest.startswith("variable reference") else "a syntax error"
+    return f"{where} has {problem}{at}; `nats-server -t -c FILE` shows the details, which may include secrets"
 
 
 def read_server_file(text: str, path: str) -> ServerFile:

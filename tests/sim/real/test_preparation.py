@@ -13,6 +13,7 @@ from refjs.cli.main import main
 from refjs.server.conf.parser import parse_text
 from refjs.types.rng import Rng
 from sim import faults as f
+from sim.bad_input import BadInputError
 from sim.checkers.scope import not_checked
 from sim.histories.history import History
 from sim.histories.records import Began, Completed, Ended, Mark, Marked, Outcome, Reading
@@ -201,3 +202,18 @@ def test_an_offline_peer_is_recognised_by_its_id() -> None:
     placement = Placement(leader="n1", replicas=(Peer("Server name unknown at this time", "44jzkV9D"),))
 
     assert placement.servers(["n1", "n2"]) == {"n1", "n2"}
+
+
+@pytest.mark.parametrize(
+    ("text", "problem"),
+    [("password: $hunter2", "an unset variable on line 1"), ("limits { key: a hunter2 }", "a syntax error on line 1")],
+)
+def test_an_invalid_configuration_is_not_quoted(tmp_path: Path, text: str, problem: str) -> None:
+    """The error names only the file and the line, because the parser's message can contain part of a secret."""
+    path = tmp_path / "nats.conf"
+    path.write_text(f"{text}\n")
+
+    with pytest.raises(BadInputError, match=problem) as refused:
+        read_tuning(path)
+
+    assert "hunter2" not in str(refused.value)
