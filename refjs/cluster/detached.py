@@ -1,4 +1,4 @@
-"""A standalone server on the store of a cluster member, which serves its single-replica streams (CLU-REC-007).
+"""Serves a cluster member's single-replica streams if that member is started as a standalone server (CLU-REC-007).
 
 A Raft group with one voter needs no other server, so such a stream runs from its usual files. The cluster finds every
 change when the server rejoins. The cluster's metadata is only read, so these streams cannot be updated or deleted.

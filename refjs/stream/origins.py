@@ -17,7 +17,7 @@ _PARTS_MIN: Final = 4
 _IDENTITY: Final = 5
 """The index of the optional identity field in the ``Nats-Stream-Source`` header."""
 _DROPPED: Final = (b"Nats-Expected-", b"Nats-Batch-")
-"""The prefixes of the headers that apply only to the origin stream, which a copy loses (STR-MIR-004)."""
+"""Headers with these prefixes apply only to the origin stream, so mirrors and sources drop them (STR-MIR-004)."""
 
 
 def source_key(source: StreamSource) -> str:

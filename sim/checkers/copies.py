@@ -51,7 +51,7 @@ def copied(evidence: Evidence) -> Verdict:
 
 @final
 class _Log:
-    """The messages that an origin stream is known to have stored, and those that one copy must hold."""
+    """The messages that an origin stream has certainly stored, and the subset that one of its copies must hold."""
 
     def __init__(self, evidence: Evidence, origin: Origin, every: list[Origin]) -> None:
         self._origin = origin

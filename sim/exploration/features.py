@@ -129,7 +129,7 @@ class Features:
                 self._coincidences.add(f"{what} just after {entry}")
 
     def _option_features(self) -> Iterator[str]:
-        """Yield a feature for each pair of an option that a stream used and an event that the stream went through."""
+        """Yield a coverage feature for each pair of a stream option and an event that affected the stream."""
         for action in self._actions:
             if isinstance(action, AddStream | AddConsumer | Send | Vary):
                 groups = [group for group in self._events if group == _EVERY_GROUP or f"/{action.stream}-" in group]

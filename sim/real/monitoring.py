@@ -98,7 +98,7 @@ class StreamDetail(msgspec.Struct, frozen=True):
     config: _Replicas = _Replicas()
 
     def has_replayed(self) -> bool:
-        """Return whether the counters are final for a restarted server, which they are once its group has a leader.
+        """Return whether a restarted server's counters are reliable. They are reliable after its group has a leader.
 
         Before nats-server starts a stream's Raft group, it reports itself as the leader of a group without peers.
         """

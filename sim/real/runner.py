@@ -221,7 +221,7 @@ def _remarks(live: Live, fleet: Fleet, cluster: RealCluster) -> list[str]:
 
 
 def _with_command(record: Record, setup: Setup) -> Record:
-    """Return a record, with the option that started the server in place of the release that an upgrade names."""
+    """Return the record. In an upgrade record, replace the release with the option that started the server."""
     if not isinstance(record, Marked) or not record.detail.startswith("becomes "):
         return record
     option = "--start" if record.detail == f"becomes {setup.profile}" else "--upgrade-to"

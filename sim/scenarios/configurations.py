@@ -184,7 +184,7 @@ def _copies(rng: Rng) -> Plan:
 
 
 def _disturbed(rng: Rng, plan: Plan) -> Plan:
-    """Add a fault that loses deliveries on their way from the first stream to its copy, or that strands the copy."""
+    """Add a fault that loses deliveries between the first stream and its copy, or that isolates the copy."""
     setup, (origin, *others) = plan.setup or Setup(), plan.clients or ()
     assert isinstance(origin, AddStream)
     if setup.servers == 1:

@@ -193,7 +193,7 @@ def merged(rng: Rng, base: Config, options: Sequence[Config], stream: str, accep
 
 
 def accepted_stream(config: Config, old: StreamConfig | None = None) -> StreamConfig | None:
-    """Return the configuration that a server makes of a create request, or of an update of ``old``, or None."""
+    """Return the configuration that results from a create request or an update of ``old``, or None if it is refused."""
     asked = decode_stream_config(msgspec.json.encode(config), DEFAULT)
     if isinstance(asked, ApiError) or (old is None and stream_rules.check_create(asked.config) is not None):
         return None
@@ -204,7 +204,7 @@ def accepted_stream(config: Config, old: StreamConfig | None = None) -> StreamCo
 
 
 def accepted_consumer(config: Config, stream: StreamConfig, old: ConsumerConfig | None = None) -> ConsumerConfig | None:
-    """Return the configuration that a server makes of a create request, or of an update of ``old``, or None."""
+    """Return the configuration that results from a create request or an update of ``old``, or None if it is refused."""
     asked = decode_consumer_create(msgspec.json.encode({"stream_name": stream.name, "config": config}), DEFAULT)
     if isinstance(asked, ApiError) or apply_create_subject(asked, [stream.name, str(config["name"])]) is not None:
         return None

@@ -344,7 +344,7 @@ class Interrupted(Comparison):
         return {each.prefix: _find_timed(target, *batch[each.prefix], each, jitter=True) for each in recordings}
 
     def _choose(self) -> list[str]:
-        """Return the prefixes of the next batch, in which the restarts of each trace begin like those of the others.
+        """Return the prefixes of the traces in the next batch. Their restart sequences must begin in the same way.
 
         The trace that has waited longest goes first. Traces of all speeds share a batch, because batches are slow.
         """

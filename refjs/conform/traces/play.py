@@ -57,7 +57,7 @@ _UNHURRIED: Final = ("$JS.API.CONSUMER.MSG.NEXT.", "$JS.API.CONSUMER.RESET.", "$
 
 _TIMEOUT: Final = 5 * SECOND
 _PATIENCE: Final = 200 * MILLISECOND
-"""How long a test case with restarts waits for the response to a publish, a pull request or an ack, which may get none.
+"""How long a case with restarts waits for a response to a publish, pull request or ack. There may be no response.
 
 Without the wait, the next step could overtake the request inside a busy server.
 """

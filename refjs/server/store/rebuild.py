@@ -109,7 +109,7 @@ def _read_stream(disk: Disk, keys: Keyring, directory: str, accounts: list[str],
 
 
 def _account(directory: str, accounts: list[str]) -> str:
-    """Return the account of a directory, in whose name special characters were replaced with underscores."""
+    """Return the account that owns a directory. Directory names have underscores in place of special characters."""
     matching = {name for name in accounts if legible(name) == directory}
     if len(matching) == 1:
         return matching.pop()

@@ -36,7 +36,7 @@ _STREAM: Final = "$JS.API.STREAM.CREATE."
 _CONFIGURES: Final = (_STREAM, "$JS.API.STREAM.UPDATE.")
 _CONSUMER: Final = "$JS.API.CONSUMER.CREATE."
 _PAUSE: Final = 12
-"""The extra time in ms between two steps of a case with restarts, whose steps do not wait for a consumer to react."""
+"""The extra milliseconds between steps in a case with restarts. Such steps do not wait for a consumer to react."""
 _UNSUITABLE: Final = ("paging/", "copies/", "consumers/copies/", "consumers/config/filter_subject")
 """Paging can crash old releases, and a copy needs an unpredictable time to catch up.
 

@@ -49,7 +49,7 @@ _CHANGES: Final[Mapping[str, tuple[Sequence[Setup | None], str]]] = {
         "An encrypted store of an earlier program",
     ),
 }
-"""The set-up of each of a server's four runs, and the subject of the title. None keeps the previous set-up."""
+"""The set-ups for a server's four starts, and the topic for the case's title. None keeps the previous set-up."""
 _KILLS: Final = ((False, False, False), (False, True, True))
 
 
