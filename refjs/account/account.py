@@ -22,6 +22,7 @@ from refjs.types.units import ConnId, Subject
 Observer: TypeAlias = Callable[[Subscription, int], None]
 
 _ROUTES_MAX: Final = 8192
+_NO_DOTS: Final = bytes.maketrans(b".", b"_")
 _COMMON_MAX: Final = 4
 _SHRINK_FACTOR: Final = 4
 
@@ -245,7 +246,7 @@ class Account:
     def _remembered(self, subject: Subject) -> Route | None:
         """Return the cached route for ``subject`` or for its prefix, or None on a cache miss."""
         for prefix, common in self._common:
-            if subject.startswith(prefix) and not subject.endswith(DOT) and subject.find(b"..") < 0:
+            if subject.startswith(prefix) and _has_no_empty_token(subject[len(prefix) :]):
                 return common
         route = self._routes.get(subject) if self._routes else None
         if route is None and subject and not subject.endswith(DOT):
@@ -265,7 +266,8 @@ class Account:
             subscriptions, decided = tuple(s for s in subscriptions if s.receives(subject)), 0
         route = self._route_to(subscriptions)
         if decided:
-            self._common = [(subject[:decided], route), *self._common[: _COMMON_MAX - 1]]
+            if b".." not in subject[:decided]:
+                self._common = [(subject[:decided], route), *self._common[: _COMMON_MAX - 1]]
             return route
         is_alike = not is_bound and is_concrete(subject) and self._interest.ends_alike(subject)
         known = self._routes_below if is_alike else self._routes
@@ -338,3 +340,9 @@ class Account:
 def _stem(subject: Subject) -> Subject:
     """Return ``subject`` without its last token."""
     return subject[: subject.rfind(DOT) + 1]
+
+
+def _has_no_empty_token(tokens: bytes) -> bool:
+    if tokens.translate(_NO_DOTS) == tokens:  # For one token, this is several times faster than a search.
+        return len(tokens) > 0
+    return not (tokens.startswith(DOT) or tokens.endswith(DOT) or tokens.partition(b"..")[1])

@@ -47,7 +47,7 @@ PUBLISH_DENIED: Final = "Not delivered because publish denied for this subject"
 
 def may_be_traced(block: bytes) -> bool:
     """Return whether a header block might request a trace. This fast check allows false positives."""
-    return block.find(b"race") >= 0  # both header names contain "race", and ``find`` is much faster than ``in``
+    return len(block.partition(b"race")[1]) > 0  # Both header names contain "race".
 
 
 def destination(block: bytes, of_account: str) -> Subject:

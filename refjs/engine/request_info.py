@@ -131,4 +131,4 @@ def _is_flat(value: object) -> bool:
 
 def without_request_info(block: bytes) -> bytes:
     """Return the header block without its ``Nats-Request-Info`` header."""
-    return block if block.find(_LINE) < 0 else headers.without(block, [HEADER])
+    return headers.without(block, [HEADER]) if block.partition(_LINE)[1] else block

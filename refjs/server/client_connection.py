@@ -15,12 +15,15 @@ from refjs.engine.events import ConnectionOpened, Received, TlsEstablished
 from refjs.server.connection import Host, SocketConnection
 from refjs.server.layers.transport import Transport
 from refjs.server.options import Limits
+from refjs.types.message import Message
 from refjs.wire.parser import MAXIMUM_PAYLOAD, Parser, size_bound
 
 _TAGS: Final = {ConnectionKind.CLIENT: "cid", ConnectionKind.WEBSOCKET: "wid"}
 _STALL_MILLISECONDS: Final = 2
 _PART: Final = 1 << 16
 """The maximum number of bytes to process from one client before other clients are served."""
+_PART_OF_REQUESTS: Final = 1 << 14
+"""The size of a part if the client expects replies. It can then handle one part's replies during the next part."""
 _OVERSIZED: Final = reason_of(MAXIMUM_PAYLOAD)
 _READ_AHEAD: Final = 512
 """The number of bytes that nats-server reads at once from a client that has sent little so far."""
@@ -44,6 +47,7 @@ class ClientConnection(SocketConnection):
         Reading from the socket is paused until all queued chunks have been parsed.
         """
         self._is_paused = self._is_stalled = False
+        self._part = _PART
 
     def limit(self, limits: Limits) -> None:
         self._parser.max_control_line = limits.max_control_line
@@ -71,10 +75,11 @@ class ClientConnection(SocketConnection):
         """Pass received data to the broker. Large reads are split up so that other clients are served in between."""
         if self._closing:
             return
-        if len(data) < _PART and not self._ahead:
+        part = self._part
+        if len(data) < part and not self._ahead:
             self._take(data)
             return
-        self._ahead.extend([data[at : at + _PART] for at in range(0, len(data), _PART)])
+        self._ahead.extend([data[at : at + part] for at in range(0, len(data), part)])
         if not self._is_paused:  # If reading is paused, leave the chunks queued so that other clients get served.
             self._pause()
             self._resume()
@@ -92,6 +97,9 @@ class ClientConnection(SocketConnection):
             host = self._host
             if host.tracer is not None:
                 host.tracer.incoming(self._label(), operations)
+            last = operations[-1]
+            is_pipelined = len(operations) > 1 and isinstance(last, Message) and last.reply != b""
+            self._part = _PART_OF_REQUESTS if is_pipelined else _PART
             host.turn(Received(self._conn, operations))
             if host.congested:
                 self._stall()

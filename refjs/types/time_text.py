@@ -8,6 +8,7 @@ a leap day is the last day of its year.
 from __future__ import annotations
 
 import re
+from functools import lru_cache
 from typing import Final, final
 
 from refjs.types.digits import read_u64
@@ -65,12 +66,17 @@ def civil_from_days(days: int) -> tuple[int, int, int]:
 def format_time(time: Nanos) -> str:
     """Format ``time`` as an RFC 3339 timestamp in UTC, without trailing zeros in the fractional seconds."""
     seconds, nanos = divmod(time, SECOND)
+    decimals = "." + str(SECOND + nanos)[1:].rstrip("0") if nanos else ""
+    return f"{_whole_seconds(seconds)}{decimals}Z"
+
+
+@lru_cache(64)
+def _whole_seconds(seconds: int) -> str:
     days, second_of_day = divmod(seconds, 86_400)
     year, month, day = civil_from_days(days)
     hour, minute_second = divmod(second_of_day, 3_600)
     minute, second = divmod(minute_second, 60)
-    decimals = f".{nanos:09}".rstrip("0") if nanos else ""
-    return f"{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}{decimals}Z"
+    return f"{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}"
 
 
 def parse_time(text: str) -> Nanos:

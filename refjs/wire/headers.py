@@ -41,7 +41,7 @@ def get(block: bytes, name: bytes) -> bytes | None:
 
 def has(block: bytes, name: bytes) -> bool:
     """Return whether the block contains the header ``name``."""
-    return block.find(b"\r\n%b:" % name) >= 0  # ``find`` is much faster than ``in``.
+    return len(block.partition(b"\r\n%b:" % name)[1]) > 0  # ``partition`` is much faster than ``find`` or ``in``.
 
 
 def status_line(block: bytes) -> bytes:

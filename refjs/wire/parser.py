@@ -4,10 +4,11 @@ The parser checks the syntax of each operation and enforces the control line and
 server's memory. The broker interprets the parsed operations. The parsed operations do not depend on how the input is
 split into chunks.
 
-``feed`` has a fast path for ordinary publishes. The fast path parses the control line with ``_read_line``, unless the
-line is identical to the previous control line. The fast path then extracts the message body with a single slice. Input
-that the fast path does not handle goes to the general parser in ``_control``. The fast path is free to leave any input
-to the general parser, but must correctly parse every operation that it accepts.
+``feed`` has a fast path for ordinary publishes. A control line that is identical to the previous one is not parsed
+again. ``_read_similar`` parses a line that has the same layout as the previous one, and ``_read_line`` parses any other
+ordinary line. The fast path then extracts the message body with a single slice. Input that the fast path does not
+handle goes to the general parser in ``_control``. The fast path is free to leave any input to the general parser, but
+must correctly parse every operation that it accepts.
 
 Between calls to ``feed``, the parser buffers at most one of the following:
 
@@ -43,6 +44,7 @@ _WAIT: Final = -1  # Returned instead of a position when the parser needs more i
 _CR: Final = 13
 _LF: Final = 10
 _H: Final = 72
+_SPACE: Final = 32
 _CRLF: Final = b"\r\n"
 _BLANKS: Final = b" \t"
 # The value of the cached control line when nothing is cached. No valid operation starts with LF.
@@ -56,6 +58,8 @@ _PUB_SEPARATORS: Final = bytes.maketrans(b"\t", b" ")
 _SUB_SEPARATORS: Final = bytes.maketrans(b"\t\r\n", b"   ")
 _NO_BLANKS: Final = bytes.maketrans(b"\t\n", b"  ")
 """A ``bytes.translate`` table that is used to detect tabs and LFs in a control line."""
+_NO_SEPARATORS: Final = bytes.maketrans(b" \t\n", b"___")
+"""A ``bytes.translate`` table that is used to detect spaces, tabs and LFs in a subject."""
 
 _PUB: Final = 0
 _HPUB: Final = 1
@@ -122,8 +126,10 @@ class Parser:
         "_out",
         "_reply",
         "_size",
+        "_sizes",
         "_subject",
         "_tail",
+        "_verb",
         "max_connect_line",
         "max_control_line",
         "max_payload",
@@ -142,6 +148,7 @@ class Parser:
         self._missing = 0  # The number of bytes still needed for the current payload, including its CRLF.
         self._body = bytearray()
         self._line = _NO_LINE  # The control line of the last publish, which the next publish may repeat.
+        self._verb = self._sizes = b""  # The bytes of that line before its subject, and after its reply or subject.
         self._subject: Subject = b""  # The parsed control line fields of the current or most recent publish.
         self._reply: Subject = b""
         self._header_size = 0
@@ -165,7 +172,7 @@ class Parser:
         while 0 <= position < length:
             start = position + len(self._line)
             if data[position:start] != self._line:
-                if not self._read_line(data, position):
+                if not self._read_similar(data, position) and not self._read_line(data, position):
                     position = self._control(data, position)
                     continue
                 start = position + len(self._line)
@@ -179,6 +186,25 @@ class Parser:
 
     def _is_within_limits(self) -> bool:
         return self._size <= self.max_payload and len(self._line) <= self.max_control_line
+
+    def _read_similar(self, data: bytes, position: int) -> bool:
+        """Parse the control line at ``position`` if only its subject and reply differ from the previous line's.
+
+        Both must have kept their length. Return whether the line was parsed.
+        """
+        at, end = position + len(self._verb), position + len(self._line)
+        middle, sizes_at = at + len(self._subject), end - len(self._sizes)
+        if self._line is _NO_LINE or data[sizes_at:end] != self._sizes or data[position:at] != self._verb:
+            return False
+        subject, reply = data[at:middle], data[middle + 1 : sizes_at] if self._reply else b""
+        if data[middle] != _SPACE or (reply and reply.translate(_NO_SEPARATORS) != reply):
+            return False
+        if subject != self._subject:  # An unchanged subject keeps its object, which later caches compare by identity.
+            if subject.translate(_NO_SEPARATORS) != subject:
+                return False
+            self._subject = subject
+        self._line, self._reply = data[position:end], reply
+        return True
 
     def _read_line(self, data: bytes, position: int) -> bool:
         """Parse the control line at ``position`` if it is an ordinary publish, and return whether it was parsed.
@@ -205,6 +231,8 @@ class Parser:
         self._line = data[position : line_end + 2]
         self._subject = words[1]
         self._reply = words[2] if len(words) > fewest else b""
+        self._verb = b"HPUB " if is_hpub else b"PUB "
+        self._sizes = self._line[len(self._verb) + len(self._subject) + (len(self._reply) + 1 if self._reply else 0) :]
         self._header_size = header_size
         self._size = size
         return True

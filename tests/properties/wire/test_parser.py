@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import product
 from typing import Final
 
 import pytest
@@ -72,6 +73,16 @@ def test_any_split_gives_the_same_operations(conversation: bytes, data: st.DataO
     whole = parse([conversation])
     assert parse(data.draw(pieces(conversation))) == whole
     assert parse([conversation[at : at + 1] for at in range(len(conversation))]) == whole
+
+
+@pytest.mark.req("PRO-OPS-002")
+@pytest.mark.parametrize("line", [b"PUB ab 2\r\n", b"PUB ab cd 2\r\n", b"HPUB ab 0 2\r\n", b"HPUB ab cd 0 2\r\n"])
+def test_a_line_that_resembles_the_previous_one_is_parsed_on_its_own_merits(line: bytes) -> None:
+    """Changing any one byte of a repeated control line gives the same result as the general parser."""
+    for at, byte in product(range(len(line)), b" \t\r\nxH1"):
+        changed = line[:at] + bytes([byte]) + line[at + 1 :]
+        conversation = b'CONNECT {"headers":true}\r\n' + b"".join(each + b"hi\r\n" for each in (line, changed, line))
+        assert parse([conversation]) == parse([bytes([each]) for each in conversation]), changed
 
 
 @given(st.lists(conversations, max_size=5))
