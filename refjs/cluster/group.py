@@ -6,6 +6,7 @@ until the state machine takes them from the log.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final, Generic, TypeVar, final
 
 from refjs.cluster.group_bodies import GroupBodies
@@ -15,6 +16,8 @@ from refjs.engine.timers import Timer
 from refjs.raft.durable_state import NOBODY
 from refjs.raft.messages import Entry, EntryKind, Message, Peers, Snapshot
 from refjs.raft.node import Raft
+from refjs.replica.entries import GroupEntry
+from refjs.replica.locations import has_messages
 from refjs.storage.log import Codec, Log
 from refjs.types.message import StoredMessage
 from refjs.types.units import Nanos, ServerId
@@ -114,9 +117,10 @@ class Group:
         return self.state_health
 
     def gives_back(self) -> bool:
-        """Return whether this replica still has disk space to reclaim from removed messages."""
+        """Return whether this replica still has disk space to reclaim, from removed messages or by compression."""
         body_store = self.body_store
-        return body_store is not None and body_store.gives_back and self.health <= ReplicaHealth.FENCED
+        is_busy = body_store is not None and (body_store.gives_back or body_store.is_busy)
+        return is_busy and self.health <= ReplicaHealth.FENCED
 
     def lose(self, damage: ReplicaHealth) -> bool:
         """Mark the replica's state as ``INCOMPLETE`` or ``BROKEN``. Return whether the state was intact before."""
@@ -148,6 +152,14 @@ class Group:
             self.committed += [entry for entry in ready.committed if entry.kind is EntryKind.NORMAL]
         return ready.messages, ready.sync
 
+    def locate(self, committed: Entry, entry: GroupEntry) -> None:
+        """Give each message of a committed entry its location on disk.
+
+        Damage to a record loses every message in it. Messages therefore share a record only if another server has them.
+        """
+        if self.body_store is not None and has_messages(entry):
+            self.body_store.locate(committed, entry, shares=self.has_others())
+
     def take_snapshot(self) -> bytes | None:
         """Return and clear the pending snapshot, if any. Restoring a snapshot makes a damaged replica intact."""
         snapshot, self.snapshot = self.snapshot, None
@@ -171,13 +183,14 @@ class Group:
     def is_long(self, entries_max: int) -> bool:
         """Return whether the log has enough entries or bytes to consider compaction.
 
-        If the stream's messages have not been moved from the snapshot to the body store yet, one applied entry is
-        enough for compaction.
+        If the stream's messages have not been moved from the snapshot to the body store yet, a replica is compacted
+        immediately. A single replica waits for one applied entry, so that its old log can repair the new one.
         """
         if self.body_store is not None and self.body_store.is_unused:
-            return self.entries() > 0
+            return self.entries() > 0 or self.has_others()
         large = _LARGE if self.body_store is None else _LARGE_INDEX // 2
-        return self.entries() >= entries_max or self.raft.state.store.entries_size >= large
+        entries = self.entries()
+        return entries >= entries_max or (entries > 0 and self.raft.state.store.entries_size >= large)
 
     def is_worth_a_snapshot(self, size: int) -> bool:
         """Return whether the log is large enough to justify writing a snapshot of ``size`` bytes.
@@ -234,7 +247,9 @@ class Group:
 class GroupLog(Log[E], Generic[E]):
     """An adapter that presents a Raft group as a ``Log``, which hides replication from the state machine."""
 
-    def __init__(self, group: Group, codec: Codec[E]) -> None:
+    def __init__(self, group: Group, codec: Codec[E], locate: Callable[[Entry, E], None] | None = None) -> None:
+        """Wrap ``group``. ``locate`` is called with each committed entry and its decoded form."""
+        self._locate = locate
         self._group = group
         self._codec = codec
         self._own: dict[int, tuple[bytes, E]] = {}
@@ -264,7 +279,13 @@ class GroupLog(Log[E], Generic[E]):
 
     def _decoded(self, entry: Entry) -> E:
         data, own = self._own.pop(entry.index, (b"", None))
-        return own if own is not None and data is entry.data else self._codec.decode(entry.data)
+        decoded = own if own is not None and data is entry.data else self._codec.decode(entry.data)
+        if self._locate is not None:
+            self._locate(entry, decoded)
+        return decoded
+
+    def limits_rows(self) -> bool:
+        return self._group.has_others()
 
     def take_snapshot(self) -> bytes | None:
         return self._group.take_snapshot()

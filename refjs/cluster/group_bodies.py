@@ -1,10 +1,10 @@
-"""The body store, which holds a replica's messages in files that are separate from the Raft log.
+"""The body store of a replica, which finds each message in the Raft log entry that published it.
 
-Raft may truncate, replace or repair its log at any time, so the log cannot serve as long-term message storage. A
-message that is evicted from the in-memory cache is therefore also written to the body store. The Raft snapshot records
-the location of each message in the body store. A snapshot is written only after the messages that it refers to are
-durable, so the snapshot and the body store are consistent after any power failure. After a restart, messages that are
-newer than the snapshot are recreated by replaying the Raft log.
+When compaction replaces the Raft log file, the old file becomes a segment of the body store (docs/decisions/0033). The
+other segments hold index pages and the bodies that were modified, moved or received in a snapshot. The Raft snapshot
+records the location of each message. A snapshot is written only after the segments that it refers to are durable, so
+the snapshot and the body store are consistent after any power failure. After a restart, messages that are newer than
+the snapshot are recreated by replaying the Raft log.
 
 The file names of the log and the body store include the name of their encryption key. If the encryption key changes,
 the log and the body store are rewritten.
@@ -14,8 +14,11 @@ from __future__ import annotations
 
 from typing import Final, final
 
-from refjs.raft.encoding import decode_snapshot, encode_snapshot
-from refjs.raft.messages import Snapshot
+from refjs.raft.durable_state import DiskStore
+from refjs.raft.encoding import data_offset, decode_snapshot, encode_snapshot
+from refjs.raft.messages import Entry, Snapshot
+from refjs.replica.entries import GroupEntry
+from refjs.replica.locations import set_locations
 from refjs.replica.replica import Replica
 from refjs.replica.stream_bodies import StreamBodies
 from refjs.storage.body_store import BodyStore
@@ -23,8 +26,11 @@ from refjs.storage.cipher import Cipher, Keyring
 from refjs.storage.codec import Reader, Writer
 from refjs.storage.disk import Disk, DiskError
 from refjs.storage.encrypted_log import EncryptedFile
+from refjs.storage.log_segments import ENTRY_MAX, IN_ENTRY
 from refjs.storage.segments import Segments
+from refjs.storage.write_ahead_log import Wal
 from refjs.stream import compaction, paging
+from refjs.types.config import Compression
 from refjs.types.profile import DEFAULT, Profile
 from refjs.types.units import Seq
 
@@ -33,7 +39,12 @@ _INDEX_MARK: Final = b"\xff" * 10
 
 A full snapshot can never start with ten 0xFF bytes, because they would decode to an integer that is too large.
 """
-_VERSION: Final = 1
+_VERSION: Final = 2
+"""The format version of an index snapshot. In version 1, no segment is a Raft log file."""
+CHECKPOINTS: Final = "checkpoint."
+"""The prefix of the files in the body store's directory that hold a large index snapshot."""
+_APART_MIN: Final = 32 << 10
+"""The size in bytes from which a snapshot gets its own file. In the log file, it would live as long as the segment."""
 _GATHERED_MAX: Final = 1 << 20
 _PAGES: Final = 8
 _MOVED: Final = 256
@@ -66,9 +77,19 @@ def revision_of(state: bytes) -> int:
 
 @final
 class GroupBodies(BodyStore):
-    """A replica's body store in ``directory``. Existing files are ignored until ``restore`` is called."""
+    """A replica's body store in ``directory``. Existing files are ignored until ``restore`` is called.
 
-    def __init__(self, disk: Disk, directory: str, cipher: Cipher | None) -> None:
+    Without the Raft ``log``, the body store can read all its segments, but writes a copy of each new message.
+    """
+
+    def __init__(self, disk: Disk, directory: str, cipher: Cipher | None, log: Wal | None = None) -> None:
+        self._log = log
+        self._checkpoints = f"{directory}/{CHECKPOINTS}"
+        self._former_checkpoint = ""
+        self._completed = 0
+        """The segment that the last call of ``save`` made from the Raft log file, or 0."""
+        self.is_busy = False
+        """Whether there are segments left to compress, or a full snapshot is being replaced step by step."""
         self.is_unused = False
         """Whether the stream's messages are still stored in the Raft snapshot rather than in the body store."""
         self.gives_back = False
@@ -77,8 +98,6 @@ class GroupBodies(BodyStore):
         Before the snapshot is written, the live messages are moved out of the segments listed in ``_to_empty``.
         """
         self._to_empty: list[int] = []
-        self._saved: Seq = 0
-        """The last stream sequence that the latest snapshot covers. The Raft log holds only later messages."""
         self._parts = 0
         """The number of incremental steps already done in preparation for the next snapshot."""
         self._sparse = 0
@@ -92,8 +111,7 @@ class GroupBodies(BodyStore):
 
     def clear(self) -> None:
         """Reset the body store to an empty state."""
-        self.segments.resume(None)
-        self._saved = 0
+        self.segments.resume(None, beside_log=True)
 
     def restore(self, state: bytes, profile: Profile) -> Replica:
         """Restore a replica from ``state``, which is an index snapshot from ``save`` or a full snapshot."""
@@ -103,14 +121,12 @@ class GroupBodies(BodyStore):
             return Replica.restore(state, profile, self)
         reader = Reader(state[len(_INDEX_MARK) :])
         version = reader.u64()
-        if version != _VERSION:  # no file has been modified yet
+        if not 1 <= version <= _VERSION:  # no file has been modified yet
             raise DiskError(f"the log of a stream begins with a state of version {version}, known: {_VERSION}")
         index = reader.blob()
         # Open the segment files before loading the index, because loading a damaged index writes to the segments.
-        self.segments.resume(reader)
-        replica = Replica.from_index(index, profile, self)
-        self._saved = replica.stream.store.last_seq
-        return replica
+        self.segments.resume(reader, beside_log=True)
+        return Replica.from_index(index, profile, self)
 
     def prepare(self, replica: Replica) -> bool:
         """Do one incremental step of preparing a snapshot. Return whether more steps should run before ``save``."""
@@ -127,28 +143,53 @@ class GroupBodies(BodyStore):
         )
         return self._emptied_to > 0
 
-    def save(self, replica: Replica) -> bytes:
-        """Make the messages of ``replica`` durable, and return an index snapshot for the Raft log."""
+    def save(self, replica: Replica, applied: int = 0) -> bytes:
+        """Make the messages of ``replica`` durable, and return an index snapshot for the Raft log.
+
+        The caller must compact the log up to the entry ``applied``, and then call ``compacted``.
+        """
         self._begin()
         sparse = self._sparse if self._parts else self.segments.usage.sparse()
         if sparse and (self._emptied_to or not self._parts):
             compaction.empty_segment(replica.stream.store, sparse, self._emptied_to)
         self._parts = self._sparse = self._emptied_to = 0
         index = replica.index()
-        self.segments.roll(b"")
+        self._completed = self.segments.logs.complete(applied, self.segments.usage)
+        number = self.segments.number
+        self.segments.roll(b"", beside_log=True)
         self._disk.sync_now()
         self.is_unused = False
-        self._saved = replica.stream.store.last_seq
         writer = Writer()
         writer.u64(_VERSION)
         writer.blob(index)
         self.segments.usage.write(writer)
-        return _INDEX_MARK + writer.done()
+        state = _INDEX_MARK + writer.done()
+        if self._log is not None:
+            self._former_checkpoint = self._log.checkpoint_file
+            self._log.checkpoint_as = f"{self._checkpoints}{number}" if len(state) >= _APART_MIN else ""
+        return state
+
+    def compacted(self) -> None:
+        """Finish ``save`` after the snapshot has replaced the Raft log file."""
+        self.segments.trim(self._completed)
+        # The former checkpoint is kept, so that the former log file can still repair the new one.
+        needed = (self._former_checkpoint, "" if self._log is None else self._log.checkpoint_file)
+        for name in self._disk.list(self._checkpoints):
+            if name not in needed:
+                self._disk.remove(name)
+
+    def compress(self, replica: Replica) -> None:
+        """Do one step of compressing the completed segments, if the stream is configured for compression."""
+        is_wanted = replica.stream.config.compression is Compression.S2
+        if is_wanted:
+            self._body_store.compress()
+        self.is_busy = (is_wanted and self.segments.has_uncompressed()) or (self.is_unused and self._parts > 0)
 
     def has_waste(self) -> bool:
         """Return whether the body store has disk space to reclaim."""
-        if not self.gives_back and self.segments.usage.is_wasteful(WASTE_MAX):
-            self.gives_back, self._to_empty = True, self.segments.usage.all_sparse()
+        usage = self.segments.usage
+        if not self.gives_back and usage.released and usage.is_wasteful(WASTE_MAX):
+            self.gives_back, self._to_empty = True, usage.all_sparse()
         return self.gives_back
 
     def empty_sparse(self, replica: Replica) -> bool:
@@ -181,13 +222,17 @@ class GroupBodies(BodyStore):
         """Read all live data and return a description of any damage, or an empty string."""
         return self.segments.check()
 
-    def may_have_copies(self, seqs: list[Seq]) -> bool:
-        """Return whether the Raft log or an obsolete segment may hold a copy of any message in ``seqs``.
+    def move_neighbours(self, replica: Replica, locations: list[int]) -> None:
+        """Move the other messages out of the log entries that ``erase`` will overwrite.
 
-        If a second copy of a message may exist, the caller must write a snapshot with ``save`` before it calls
-        ``erase``.
+        The caller must then write a snapshot with ``save`` before it calls ``erase``.
         """
-        return max(seqs) > self._saved or self._emptied_to > 0 or self.segments.usage.has_unused()
+        store, origins = replica.stream.store, [self._body_store.origin_of(each) for each in locations]
+        entries = {each - each % ENTRY_MAX for each in locations + origins if each & IN_ENTRY}
+        if entries:
+            paging.spill_to_disk(store)
+        for start in sorted(entries):
+            compaction.empty_range(store, start, start + ENTRY_MAX)
 
     def erase(self, locations: list[int]) -> None:
         """Overwrite the bodies at ``locations``, and immediately delete all segments without live data."""
@@ -201,9 +246,24 @@ class GroupBodies(BodyStore):
         if not self.segments.number:
             self.clear()
 
+    def locate(self, committed: Entry, entry: GroupEntry, *, shares: bool) -> None:
+        """Give each message of ``entry`` its location in the Raft log, so that the body is not written again.
+
+        If ``shares`` is false, the messages of an entry with several messages are still copied to separate records.
+        """
+        # A log file that starts with a full snapshot holds a copy of each message, so it must not be kept.
+        if self._log is not None and not self.is_unused:
+            self._begin()
+            location = self.segments.logs.locate(self._log, committed.index, self.segments.usage)
+            set_locations(entry, location, data_offset(committed), shares=shares)
+
+    def copy(self, location: int) -> int:
+        body, origin = self._body_store.read_with_origin(location)
+        return self.put(body, origin)
+
     def put(self, data: bytes, origin: int = 0) -> int:
         self._begin()
-        location = self._body_store.put(data)
+        location = self._body_store.put(data, origin)
         if self.segments.gathered > _GATHERED_MAX:
             self.segments.flush()
         return location
@@ -249,14 +309,19 @@ def log_of(disk: Disk, group: str, keys: Keyring) -> EncryptedFile:
     return EncryptedFile(disk, keys, group, stem=f"{group}/log", moved=moved)
 
 
-def bodies_of(disk: Disk, group: str, log: str, cipher: Cipher | None) -> GroupBodies:
-    """Return the body store for the Raft log file ``log``, and delete body stores encrypted with other keys."""
+def bodies_of(disk: Disk, group: str, log: str, cipher: Cipher | None, store: DiskStore | None = None) -> GroupBodies:
+    """Return the body store for the Raft log file ``log``, and delete body stores encrypted with other keys.
+
+    ``store`` is the open Raft log, in whose entries the body store finds new messages.
+    """
     key = log.removeprefix(f"{group}/log").removeprefix("~")
     directory = _directory(group, key)
     for name in disk.list(f"{group}/shelf"):
         if not name.startswith(f"{directory}/"):
             disk.remove(name)
-    return _body_store(disk, group, key, cipher)
+    if store is None:
+        return _body_store(disk, group, key, cipher)
+    return GroupBodies(store.files, directory, cipher, store.wal)
 
 
 def _directory(group: str, key: str) -> str:

@@ -15,6 +15,7 @@ from refjs.cluster.logs import META, ClusterLogs
 from refjs.cluster.replica_health import ReplicaHealth
 from refjs.jetstream.api.jetstream import JetStream
 from refjs.raft.durable_state import NO_PAST
+from refjs.replica.replica import Replica
 from refjs.storage.body_store import LostBodyError
 from refjs.types.message import LostMessage
 
@@ -61,6 +62,15 @@ class GroupCompaction:
             self._shorten(group, jetstream, is_wanted=is_wanted)
         if group.body_store is not None and group.body_store.has_waste():
             self._give_back(group, group.body_store, jetstream)
+        if group.body_store is not None and not group.raft.halted:
+            self._compress(group, group.body_store, jetstream)
+
+    def _compress(self, group: Group, body_store: GroupBodies, jetstream: JetStream) -> None:
+        host = jetstream.host_of(group.name)
+        if host is None:
+            body_store.is_busy = False
+        else:
+            body_store.compress(host.replica)
 
     def _follow_with_bodies(self, group: Group, body_store: GroupBodies, jetstream: JetStream) -> None:
         """Apply the committed entries, and raise an error if an entry needs a message that the disk has lost.
@@ -104,12 +114,12 @@ class GroupCompaction:
 
     def _give_back(self, group: Group, body_store: GroupBodies, jetstream: JetStream) -> None:
         """Do one step of reclaiming the disk space of removed messages, without waiting for new log entries."""
-        host, raft = jetstream.host_of(group.name), group.raft
+        host = jetstream.host_of(group.name)
         if host is None or group.health > ReplicaHealth.FENCED:
             body_store.gives_back = False
         elif not body_store.empty_sparse(host.replica) and not body_store.prepare(host.replica):
-            raft.compact(raft.state.applied, body_store.save(host.replica), NO_PAST, again=True)
-            if not raft.halted:
+            _checkpoint(group, body_store, host.replica, NO_PAST)
+            if not group.raft.halted:
                 body_store.give_back()
 
     def _erase(self, group: Group, jetstream: JetStream) -> None:
@@ -118,10 +128,13 @@ class GroupCompaction:
         host, body_store = jetstream.host_of(group.name), group.body_store
         if host is None or body_store is None:
             return
-        if body_store.may_have_copies([message.seq for message in erased]):
-            group.raft.compact(group.raft.state.applied, body_store.save(host.replica))
-        group.raft.state.store.forget_past()
-        body_store.erase([message.location for message in erased if message.location])
+        locations = [abs(message.location) for message in erased if message.location]
+        body_store.move_neighbours(host.replica, locations)
+        # The old checkpoint still refers to the erased messages, so it would look damaged to whatever reads it next.
+        _checkpoint(group, body_store, host.replica, NO_PAST)
+        if not group.raft.halted:
+            group.raft.state.store.forget_past()
+            body_store.erase(locations)
 
     def _compact(self, group: Group, jetstream: JetStream, size: int) -> None:
         """Replace the applied log entries with a snapshot.
@@ -135,5 +148,16 @@ class GroupCompaction:
                 self._logs.meta_compacted_at = self._logs.now
                 self._logs.forget_left()
         elif host is not None and group.body_store is not None:
-            group.raft.compact(group.raft.state.applied, group.body_store.save(host.replica), size)
-            group.body_store.clean()
+            # A log that starts with a full snapshot would keep a second copy of every message.
+            is_copy = group.body_store.is_unused and group.has_others()
+            _checkpoint(group, group.body_store, host.replica, NO_PAST if is_copy else size)
+            if not group.raft.halted:
+                group.body_store.clean()
+
+
+def _checkpoint(group: Group, body_store: GroupBodies, replica: Replica, past_max: int) -> None:
+    """Replace the applied entries of a stream's log with an index snapshot."""
+    raft = group.raft
+    raft.compact(raft.state.applied, body_store.save(replica, raft.state.applied), past_max, again=True)
+    if not raft.halted:
+        body_store.compacted()

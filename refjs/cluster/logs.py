@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
-from typing import Final, TypeVar, final
+from typing import Final, final
 
 from refjs.cluster.group import Group, GroupLog
 from refjs.cluster.group_bodies import bodies_of, log_of, revision_of
@@ -31,16 +31,14 @@ from refjs.replica.metadata_entries import AssignStream, MetadataCodec, MetaEntr
 from refjs.replica.replica import Replica
 from refjs.storage.cipher import Keyring, WrongKey
 from refjs.storage.disk import Disk, DiskError, NotAllowed, Unreadable
-from refjs.storage.encrypted_log import EncryptedFile
-from refjs.storage.log import ClosedLog, Codec, Log
+from refjs.storage.log import ClosedLog, Log
+from refjs.storage.store_format import MARKERS, STANDALONE_META, mark_format
 from refjs.types.config import StreamConfig
 from refjs.types.log_line import Level, LogLine
 from refjs.types.plain import decode_stream_config
 from refjs.types.profile import Profile
 from refjs.types.rng import Rng
 from refjs.types.units import SECOND, Nanos, ServerId
-
-E = TypeVar("E")
 
 _CLOCKS_DIFFER: Final[Nanos] = 5 * SECOND
 """The clock skew allowed for when a stream's creation time is compared with this server's start time."""
@@ -146,22 +144,25 @@ class ClusterLogs(Logs):
     def _use_keys(self) -> None:
         """Re-encrypt all logs with the current key, so that the previous key is not needed after this startup."""
         try:
-            names = [name for name in self._disk.list("") if not name.startswith(LEFT)]
+            names = [name for name in self._disk.list("") if not name.startswith((LEFT, MARKERS, STANDALONE_META))]
             groups = {name.rpartition("/")[0] for name in names if "/log" in name}
         # Some stream's directory is inaccessible, so re-encrypt only the meta log now. Each stream's log is
         # re-encrypted when the stream is opened.
         except (NotAllowed, Unreadable):
             groups = {META}
         logs = [log_of(self._disk, group, self._keys) for group in sorted(groups)]
-        for use in (EncryptedFile.check, EncryptedFile.open_with_current_key):
-            for log in logs:
-                with suppress(NotAllowed, Unreadable):  # the error is reported when the log is opened
-                    use(log)
+        for log in logs:
+            with suppress(NotAllowed, Unreadable):  # the error is reported when the log is opened
+                log.check()
+        mark_format(self._disk, is_new=not groups)
+        for log in logs:
+            with suppress(NotAllowed, Unreadable):
+                log.open_with_current_key()
 
     def open_meta(self) -> tuple[Log[MetaEntry], list[tuple[int, MetaEntry]]]:
         if self._disk.list("streams/"):
             self.log(Level.WARN, "JetStream streams that were stored in standalone mode are not served in cluster mode")
-        log = self._open(META, [] if self._options.joins else self._options.servers, MetadataCodec())
+        log = GroupLog(self._open(META, [] if self._options.joins else self._options.servers), MetadataCodec())
         memory_log = self.groups[META].raft.state.memory_log
         self._metadata_found = memory_log.last_index
         self._unapplied = memory_log.slice(memory_log.base_index + 1, memory_log.last_index)
@@ -195,8 +196,8 @@ class ClusterLogs(Logs):
             self._disk.replace(_since(assignment), b"%d" % assignment.revision)
         servers = _servers(assignment.initial_members) if is_initial_member else []
         is_new = is_initial_member and not files and self._is_new(assignment)
-        log = self._open(assignment.group, servers, GroupCodec(), is_new=is_new)
-        group = self.groups[assignment.group]
+        group = self._open(assignment.group, servers, is_new=is_new)
+        log = GroupLog(group, GroupCodec(), group.locate)
         raft = group.raft
         if (
             not is_initial_member and raft.last_index == 0
@@ -321,7 +322,7 @@ class ClusterLogs(Logs):
         """
         return assignment.initial_members[sum(assignment.group.encode()) % len(assignment.initial_members)]
 
-    def _open(self, name: str, servers: list[ServerId], codec: Codec[E], *, is_new: bool = False) -> Log[E]:
+    def _open(self, name: str, servers: list[ServerId], *, is_new: bool = False) -> Group:
         file, cipher = log_of(self._disk, name, self._keys).open_with_current_key()
         store = DiskStore(self._disk, name, (file, cipher), state_elsewhere=name != META)
         rules = self._options.rules
@@ -357,10 +358,10 @@ class ClusterLogs(Logs):
         group = Group(name, raft, self.touched)
         group.is_damage_logged = is_damaged
         if name != META:
-            group.body_store = bodies_of(self._disk, name, file, cipher)
+            group.body_store = bodies_of(self._disk, name, file, cipher, store)
         self.groups[name] = group
         group.touch()
-        return GroupLog(group, codec)
+        return group
 
     def followed(self, group: Group) -> None:
         """Update a group's leadership times, timer and fault status after the group was processed."""

@@ -134,14 +134,17 @@ class Skip:
 class Reset:
     """Forget all deliveries and restart the consumer at ``seq`` (CON-RST-001).
 
-    If ``seq`` is 0, the consumer restarts after its ack floor.
+    If ``seq`` is 0, the consumer restarts after its ack floor. With ``to_latest``, the consumer also skips each stored
+    message that is not the last on its subject. A leader may set that flag only if every replica has
+    ``Capability.RESET_TO_LATEST``.
     """
 
-    __slots__ = ("seq", "timestamp")
+    __slots__ = ("seq", "timestamp", "to_latest")
 
-    def __init__(self, seq: Seq, timestamp: Nanos) -> None:
+    def __init__(self, seq: Seq, timestamp: Nanos, *, to_latest: bool = False) -> None:
         self.seq = seq
         self.timestamp = timestamp
+        self.to_latest = to_latest
 
 
 @final
@@ -181,6 +184,7 @@ _SKIP: Final = 9
 _RESET: Final = 10
 _ACKNOWLEDGE_EACH: Final = 11
 _PUT_BACK: Final = 12
+_RESET_TO_LATEST: Final = 13
 
 _Brief: TypeAlias = InProgress | ExhaustDeliveries | Requeue | Reset
 """The entry types that contain only a sequence and a timestamp."""
@@ -212,6 +216,8 @@ def write_consumer_entry(writer: Writer, entry: ConsumerEntry) -> None:
         case Nak():
             _write(writer, _REFUSE, entry.seq, entry.timestamp)
             writer.i64(entry.delay)
+        case Reset() if entry.to_latest:
+            _write(writer, _RESET_TO_LATEST, entry.seq, entry.timestamp)
         case InProgress() | ExhaustDeliveries() | Requeue() | Reset():
             _write(writer, _KIND_OF_BRIEF[type(entry)], entry.seq, entry.timestamp)
         case Terminate():
@@ -247,6 +253,8 @@ def read_consumer_entry(reader: Reader) -> ConsumerEntry:
     seq, timestamp = reader.u64(), reader.i64()
     if kind in _BRIEF:
         return _BRIEF[kind](seq, timestamp)
+    if kind == _RESET_TO_LATEST:
+        return Reset(seq, timestamp, to_latest=True)
     if kind == _ACKNOWLEDGE:
         return Acknowledge(seq, reader.u64(), timestamp)
     if kind == _REFUSE:

@@ -200,16 +200,18 @@ class LocalLogs(Logs):
     def open_own_meta(self) -> tuple[Log[MetaEntry], list[tuple[int, MetaEntry]]]:
         """Open the standalone metadata log, and return the log and its recovered entries."""
         from refjs.replica.metadata_entries import AssignStream, MetadataCodec, read_assignments
-        from refjs.storage.encrypted_log import open_sealed
+        from refjs.storage.log import DurableLog
+        from refjs.storage.store_format import standalone_meta
 
-        log, held = open_sealed(self._disk, "meta", self._keys, MetadataCodec())
+        file, cipher = standalone_meta(self._disk, self._keys)
+        log, held = DurableLog.open(self._disk, file, MetadataCodec(), cipher)
         if log.damage is not None:
             self._lines.append(LogLine(Level.ERROR, f"JetStream log {log.damage}; the log accepts no new entries"))
         elif log.torn_bytes:
-            text = f"JetStream log meta.log: truncated the last {log.torn_bytes} bytes, which were never fsynced"
+            text = f"JetStream log {file}: truncated the last {log.torn_bytes} bytes, which were never fsynced"
             self._lines.append(LogLine(Level.WARN, text))
         elif not log.last_index and self._disk.list("streams/"):
-            text = "JetStream log meta.log is missing, so the streams in streams/ cannot be loaded"
+            text = f"JetStream log {file} is missing, so the streams in streams/ cannot be loaded"
             self._lines.append(LogLine(Level.ERROR, f"{text}; their files are left untouched"))
         if log.repaired:
             self._lines.append(LogLine(Level.WARN, f"JetStream log {log.repaired}"))

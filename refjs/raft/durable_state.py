@@ -29,6 +29,7 @@ from refjs.raft.messages import Entry, Snapshot
 from refjs.storage.cipher import Cipher
 from refjs.storage.codec import CorruptData, Reader, Writer
 from refjs.storage.compacted_log import CompactedLog
+from refjs.storage.compressed_disk import CompressedDisk
 from refjs.storage.disk import Disk, DiskError, Unreadable
 from refjs.storage.write_ahead_log import Wal
 from refjs.types.digits import U64_MAX
@@ -222,7 +223,7 @@ class DiskStore(Store):
         self, disk: Disk, name: str, position: tuple[str, Cipher | None] | None = None, *, state_elsewhere: bool = False
     ) -> None:
         self._disk = disk
-        self._wal = Wal(disk, *(position or (f"{name}/log", None)))
+        self.wal = Wal(disk, *(position or (f"{name}/log", None)))
         self._hard_states = (f"{name}/ballot.a", f"{name}/ballot.b")
         self._hard_states_size = _HARD_STATES_MAX
         """The size in bytes of each of the two files that store the term and the vote.
@@ -233,12 +234,14 @@ class DiskStore(Store):
         self._is_new_group = False
         """Whether the hard state files start with the ``_NEW_GROUP`` marker."""
         self._was_damaged = False
-        self._past = CompactedLog(disk, f"{name}/past")
+        self.files = CompressedDisk(disk, position[1] if position else None)
+        """The view of the disk through which the old log files are read, which may have been compressed."""
+        self._past = CompactedLog(self.files, f"{name}/past")
         self._state_elsewhere = state_elsewhere
 
     def recover(self) -> Recovered:
         """Read the stored state from disk. Call this method exactly once, before any other method."""
-        recovery = self._past.repair(self._wal, self._wal.recover())
+        recovery = self._past.repair(self.wal, self.wal.recover())
         found = Recovered(repaired=recovery.repaired)
         self._was_damaged = recovery.damage is not None
         if recovery.damage is not None:
@@ -247,10 +250,12 @@ class DiskStore(Store):
             found.snapshot = decode_snapshot(recovery.checkpoint) if recovery.checkpoint else None
             found.entries = [decode_entry(record) for record in recovery.records]
         except CorruptData as error:
-            found.damage = f"{self._wal.name}: {error}"
+            found.damage = f"{self.wal.name}: {error}"
         self._recover_hard_state(found)
+        if not found.damage and self.wal.migrate(recovery):
+            self._past.forget(keep=1)
         if not found.fresh and recovery.missing:
-            found.damage = f"{self._wal.name}: the file is missing"
+            found.damage = f"{self.wal.name}: the file is missing"
         keeps_nothing = not found.entries and found.snapshot is None and not found.damage
         found.is_new_group = self._is_new_group and keeps_nothing and found.hard_state.fence == 0
         return found
@@ -278,12 +283,12 @@ class DiskStore(Store):
 
     def create(self, *, is_new_group: bool = False) -> None:
         self._is_new_group = is_new_group
-        self._wal.reset(1, b"", [])
+        self.wal.reset(1, b"", [])
         self.save_hard_state(HardState())
 
     def save_hard_state(self, hard_state: HardState) -> None:
         data = _encode_hard_state(hard_state)
-        outgrown = self._is_new_group and (self._wal.next_index > 1 or hard_state.fence != 0)
+        outgrown = self._is_new_group and (self.wal.next_index > 1 or hard_state.fence != 0)
         begins_anew = outgrown or self._hard_states_size + len(data) > _HARD_STATES_MAX
         self._is_new_group = self._is_new_group and not outgrown
         if begins_anew and self._is_new_group:
@@ -294,35 +299,35 @@ class DiskStore(Store):
         self._hard_states_size = len(data) if begins_anew else self._hard_states_size + len(data)
 
     def append(self, entry: Entry) -> None:
-        self._wal.gather(entry.index, encode_entry(entry))
+        self.wal.gather(entry.index, encode_entry(entry))
 
     def flush(self) -> None:
-        self._wal.flush()
+        self.wal.flush()
 
     def truncate_from(self, index: int) -> None:
-        self._wal.truncate_from(index)
+        self.wal.truncate_from(index)
 
     def save_snapshot(self, snapshot: Snapshot, entries: list[Entry], past_max: int = NO_PAST) -> None:
         if not self._state_elsewhere or past_max == NO_PAST:
             self._past.forget()
         else:
-            self._past.keep(self._wal, snapshot.index, past_max)
+            self._past.keep(self.wal, snapshot.index, past_max)
         records = [encode_entry(entry) for entry in entries]
-        self._wal.reset(snapshot.index + 1, encode_snapshot(snapshot), records)
+        self.wal.reset(snapshot.index + 1, encode_snapshot(snapshot), records)
 
     def read(self, first: int, size: int) -> list[Entry]:
-        for stretch in (*self._past.stretches, self._wal.stretch()):
+        for stretch in (*self._past.stretches, self.wal.stretch()):
             if first in stretch:
-                return [decode_entry(record) for record in self._wal.read(stretch, first, size)]
+                return [decode_entry(record) for record in self.wal.read(stretch, self.files, first, size)]
         return []
 
     def forget_past(self) -> None:
         self._past.forget()
 
     def spare(self, base: int) -> int:
-        if self._wal.records_size <= 2 * _RECENT:
+        if self.wal.records_size <= 2 * _RECENT:
             return base
-        stretch = self._wal.stretch()
+        stretch = self.wal.stretch()
         return stretch.last_before(_RECENT) if stretch.size_after(base) > 2 * _RECENT else base
 
     def kept(self, snapshot: Snapshot) -> Snapshot:
@@ -330,22 +335,22 @@ class DiskStore(Store):
 
     def whole(self, snapshot: Snapshot) -> Snapshot:
         if self._state_elsewhere:
-            raise DiskError(f"{self._wal.name}: the stored snapshot does not contain the full state")
-        whole = decode_snapshot(self._wal.read_checkpoint())
+            raise DiskError(f"{self.wal.name}: the stored snapshot does not contain the full state")
+        whole = decode_snapshot(self.wal.read_checkpoint())
         assert whole.index == snapshot.index, "the log's checkpoint must be the latest snapshot"
         return whole
 
     @property
     def entries_size(self) -> int:
-        return self._wal.records_size
+        return self.wal.records_size
 
     def last_found(self) -> int:
-        return self._wal.last_found()
+        return self.wal.last_found()
 
     def remains(self) -> tuple[Snapshot, list[Entry]] | None:
         if not self._was_damaged:  # ignore damaged files that an earlier recovery set aside
             return None
-        checkpoint, records = self._wal.remains()
+        checkpoint, records = self.wal.remains()
         try:
             return decode_remains(checkpoint), [decode_entry(record) for record in records]
         except CorruptData:

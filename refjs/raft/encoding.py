@@ -142,6 +142,11 @@ def encode_entry(entry: Entry) -> bytes:
     return encoded
 
 
+def data_offset(entry: Entry) -> int:
+    """Return the position at which the data of ``entry`` starts in the entry's encoding."""
+    return len(entry.encoded) - len(entry.data) if entry.encoded else len(_head_of(entry))
+
+
 def _head_of(entry: Entry) -> bytes:
     """Return the encoded header that precedes the data of ``entry``."""
     return b"%b%b%b%b" % (varint(entry.index), varint(entry.term), varint(entry.kind), varint(len(entry.data)))

@@ -371,6 +371,10 @@ class Consumer:
         self.next_seq = seq or resume
         self.delivered = self.ack_floor = SequencePair(0, self.next_seq - 1)
         self.initial, self.ack_pending, self.redelivery_queue, self.exhausted = [], {}, [], set()
+        if self.config.deliver_policy == "last_per_subject" and self.stream.config.max_msgs_per_subject != 1:
+            latest = {message.subject: message.seq for message in self.undelivered()}
+            if latest:
+                self.initial, self.next_seq = sorted(latest.values()), self.stream.last_seq + 1
 
     def _advance_to(self, seq: int) -> None:
         self.next_seq = max(self.next_seq, seq)

@@ -24,6 +24,7 @@ from refjs.stream.entries import (
     Removal,
     TrimPerSubject,
     TrimRange,
+    read_published_body,
     read_stream_entry,
     write_stream_entry,
 )
@@ -208,6 +209,12 @@ class GroupCodec:
         entry = _read_entry(reader)
         reader.end()
         return entry
+
+
+def published_body(data: bytes, at: int) -> bytes | None:
+    """Return the body of the entry that is encoded at offset ``at``, or None if the entry is not a ``Publish``."""
+    reader = Reader(data, at)
+    return read_published_body(reader) if reader.u64() == _STREAM else None
 
 
 def _write_rare(writer: Writer, entry: _OtherEntry) -> None:

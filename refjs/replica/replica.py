@@ -56,7 +56,7 @@ from refjs.stream.entries import (
     TrimRange,
 )
 from refjs.stream.schedules import target_of
-from refjs.stream.search import count_from, is_much_to_count, next_matching
+from refjs.stream.search import count_from, is_much_to_count, last_per_subject, next_matching
 from refjs.stream.snapshot import (
     copy_stream,
     read_stream,
@@ -76,7 +76,7 @@ from refjs.types.profile import Profile
 from refjs.types.units import Nanos, Subject
 
 _EVERYTHING: Final[list[Subject]] = [b">"]
-_INDEX_VERSION: Final = 2
+_INDEX_VERSION: Final = 3
 
 
 @final
@@ -392,6 +392,11 @@ class Replica:
     def _reset(self, consumer: Consumer, entry: Reset) -> Applied:
         kept = retention.kept_for(self.stream, consumer)
         applied = consumer.apply(entry)
+        if entry.to_latest:
+            store = self.stream.store
+            latest = [seq for seq in last_per_subject(store, consumer.filters) if seq >= consumer.next_seq]
+            if latest:
+                consumer.first, consumer.next_seq = OrderedDict.fromkeys(latest), store.last_seq + 1
         self._recount(consumer)
         self._strayed.pop(consumer.name, None)
         retention.remove_acked(self.stream, kept, self.interested)

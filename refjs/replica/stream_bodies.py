@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from struct import Struct
 from typing import Final, final
 
-from refjs.replica.entries import GroupCodec
-from refjs.storage.body_store import BodyStore, LostBodyError
+from refjs.replica.entries import GroupCodec, published_body
+from refjs.storage.body_store import REDUNDANT, BodyStore, LostBodyError
 from refjs.storage.cipher import WrongKey
 from refjs.storage.codec import CorruptData
+from refjs.storage.disk import Unreadable
+from refjs.storage.log_segments import IN_ENTRY
 from refjs.storage.segments import Segments
 from refjs.stream.copied import Copied
-from refjs.stream.entries import Publish
 
 MARK: Final = Struct("<Q")
 """The 8-byte prefix of every record in a stream's segment files.
@@ -19,6 +21,7 @@ MARK: Final = Struct("<Q")
 The prefix of a log entry is the stream's last sequence before the entry. The prefix of a separately stored message body
 is the disk location of the record that the body was derived from, or 0.
 """
+MARK_SIZE: Final = 8
 _NO_ORIGIN: Final = MARK.pack(0)
 _OVERHEAD: Final = 40
 """The approximate number of bytes that a message occupies in a segment in addition to its body."""
@@ -46,19 +49,41 @@ class StreamBodies(BodyStore):
             self.claim(locations[0], sum(map(len, pieces)) + _OVERHEAD * (len(pieces) - 1))
         return locations
 
+    def copy(self, location: int) -> int:
+        body, origin = self.read_with_origin(location)
+        return self.put(body, origin)
+
     def read(self, location: int) -> bytes:
+        return self.read_with_origin(location)[0]
+
+    def read_with_origin(self, location: int) -> tuple[bytes, int]:
+        """Return the body at ``location``, and the location of the record from which it was derived, or 0."""
+        if location & IN_ENTRY:
+            return self.segments.logs.body(location, self.segments.usage), 0
         try:
             index, data = self.segments.read(location)
             if index == 0:
-                return data[MARK.size :]
-            entry = self._codec.decode(data[MARK.size :])
+                return data[MARK_SIZE:], int.from_bytes(data[:MARK_SIZE], "little")
+            body = published_body(data, MARK_SIZE)
+            if body is not None:
+                return body, 0
+            entry = self._codec.decode(data[MARK_SIZE:])
         except (CorruptData, WrongKey) as error:
             raise LostBodyError(str(error)) from error
-        if isinstance(entry, Copied):
-            return entry.message.body
-        if not isinstance(entry, Publish):
+        if not isinstance(entry, Copied):
             raise LostBodyError(f"entry {index} is not a message")
-        return entry.body
+        return entry.message.body, 0
+
+    def origin_of(self, location: int) -> int:
+        """Return the location of the record from which the body at ``location`` was derived, or 0 if none is known."""
+        try:
+            return self.read_with_origin(location)[1]
+        except LostBodyError:
+            return 0
+
+    def compress(self) -> None:
+        """Do one step of compressing the completed segments."""
+        self.segments.compress(_NO_ORIGIN + REDUNDANT)
 
     def claim(self, location: int, size: int) -> None:
         self.segments.usage.claim(location, size + _OVERHEAD)
@@ -70,15 +95,8 @@ class StreamBodies(BodyStore):
         self.segments.usage.release_all()
 
     def erase(self, location: int) -> None:
-        """Overwrite the message body at ``location``, and also the original record if the body is a modified copy.
-
-        Do nothing if the message body is unreadable.
-        """
-        try:
-            index, data = self.segments.read(location)
-        except (LostBodyError, WrongKey):
-            return
-        origin: int = MARK.unpack_from(data)[0] if index == 0 else 0
-        self.segments.erase(location)
-        if origin:
-            self.segments.erase(origin)
+        """Overwrite the record at ``location``, and also the original record if the body is a modified copy."""
+        origin = self.origin_of(location)
+        for each in (location, origin) if origin else (location,):
+            with suppress(Unreadable):  # Data that the disk cannot read does not need to be erased.
+                self.segments.erase(each)

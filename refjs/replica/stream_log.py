@@ -18,7 +18,7 @@ from refjs.consumer.entries import Deliver
 from refjs.replica.damaged_state import go_on_without_lost, recount
 from refjs.replica.entries import ForConsumer, GroupCodec, GroupEntry, PublishBatch, Publishes
 from refjs.replica.replica import Replica
-from refjs.replica.stream_bodies import MARK, StreamBodies
+from refjs.replica.stream_bodies import MARK, MARK_SIZE, StreamBodies
 from refjs.storage.body_store import SEGMENT_SHIFT, LostBodyError
 from refjs.storage.cipher import Cipher
 from refjs.storage.codec import CorruptData
@@ -29,7 +29,7 @@ from refjs.storage.segments import Hole, Opened, Segments
 from refjs.stream import compaction, paging
 from refjs.stream.copied import Copied
 from refjs.stream.entries import MessageLost, Publish
-from refjs.types.config import StreamConfig
+from refjs.types.config import Compression, StreamConfig
 from refjs.types.log_line import Level, LogLine
 from refjs.types.message import StoredMessage
 from refjs.types.profile import Profile
@@ -135,7 +135,8 @@ class StreamLog(Log[GroupEntry]):
             self._log_line(Level.WARN, f"{', '.join(found.unwritten)} is empty because its data was never synced")
         if lost:
             self._log_line(Level.ERROR, lost)
-        if self._leave_out_missing() or found.holes or lost:
+        # A segment of an earlier format is not continued, because its checksums do not cover the position.
+        if self._leave_out_missing() or found.holes or lost or not self._segments.salt:
             self.checkpoint()
 
     def _leave_out_missing(self) -> bool:
@@ -196,7 +197,7 @@ class StreamLog(Log[GroupEntry]):
                 self._skip_to(last, None, "a log entry depends on a lost message")
             expected = index + 1
             try:
-                entry = self._codec.decode(data[MARK.size :])
+                entry = self._codec.decode(data[MARK_SIZE:])
             except CorruptData as error:
                 self._log_line(Level.ERROR, f"entry {index} cannot be read and was skipped: {error}")
                 continue
@@ -208,7 +209,7 @@ class StreamLog(Log[GroupEntry]):
         self.replica.is_emptied = False
         tail = holes.get(expected)
         if tail is not None and tail.last == 0:
-            most = max(1, (tail.end - tail.at) // (OVERHEAD + MARK.size))
+            most = max(1, (tail.end - tail.at) // (OVERHEAD + MARK_SIZE))
             self._skip_to(self.replica.stream.store.last_seq + most, tail)
         for hole in found.holes:
             if 0 < hole.last < hole.first:
@@ -244,7 +245,7 @@ class StreamLog(Log[GroupEntry]):
             return 0
         segments = self._segments
         index = segments.next_index
-        mark = self.replica.stream.store.last_seq.to_bytes(MARK.size, "little")
+        mark = self.replica.stream.store.last_seq.to_bytes(MARK_SIZE, "little")
         if isinstance(entry, Publish):
             entry.location = segments.append(index, mark + self._codec.publishes.encode(entry))
         elif isinstance(entry, Publishes):
@@ -264,15 +265,15 @@ class StreamLog(Log[GroupEntry]):
         segments, publishes, last_seq = self._segments, self._codec.publishes, self.replica.stream.store.last_seq
         index = segments.next_index
         for message in messages:
-            mark = last_seq.to_bytes(MARK.size, "little")
+            mark = last_seq.to_bytes(MARK_SIZE, "little")
             message.location = segments.append(index, mark + publishes.encode(message))
             index += 1
             last_seq += 1
         return index - 1
 
-    def takes_rows(self) -> bool:
-        """Return whether the stream is certain to store each publish, so that sequences can be assigned in advance."""
-        return self.replica.stream.takes_any
+    def takes_row(self, count: int, size: int) -> bool:
+        """Return whether the stream is certain to accept each publish, so that sequences can be assigned in advance."""
+        return self.replica.stream.takes_all(count, size)
 
     def take_committed(self) -> list[tuple[int, GroupEntry]]:
         committed = self._committed
@@ -310,12 +311,18 @@ class StreamLog(Log[GroupEntry]):
             self.checkpoint()
         if is_emptied:
             self._leave(newest)
+        is_compressing = self._has_uncompressed()
+        if is_compressing:
+            self.body_store.compress()
         # This cheap test is usually false, which avoids a call to ``_has_waste``.
         may_waste = self._states_due or self._segments.usage.released > SEGMENT_MIN
         if not (may_waste and self._has_waste()):
-            return is_due
+            return is_due or is_compressing
         self._give_back()
         return True
+
+    def _has_uncompressed(self) -> bool:
+        return self.replica.stream.config.compression is Compression.S2 and self._segments.has_uncompressed()
 
     def _size_max(self) -> int:
         return max(SEGMENT_MIN, _CHECKPOINTS * self._checkpoint_size)
@@ -340,8 +347,8 @@ class StreamLog(Log[GroupEntry]):
             self._segments.usage.put_up_with_waste()
 
     def go_on(self) -> None:
-        """Request a flush if there is disk space to reclaim."""
-        if self._has_waste() and not self._is_touched:
+        """Request a flush if there is disk space to reclaim or a segment to compress."""
+        if (self._has_waste() or self._has_uncompressed()) and not self._is_touched:
             self._is_touched = True
             self.touched.append(self)
 

@@ -10,6 +10,8 @@ SEGMENT_SHIFT: Final = 40
 
 The remaining high bits of a disk location hold the number of the segment file.
 """
+REDUNDANT: Final = b"\xff\xff\xff\xff"
+"""The prefix of a blob that is stored twice for redundancy. Compression never puts two such blobs into one block."""
 
 
 class LostBodyError(Exception):
@@ -39,6 +41,10 @@ class BodyStore(ABC):
     def put_all(self, pieces: list[bytes]) -> list[int]:
         """Store each blob separately, and return the locations of the blobs."""
         return [self.put(data) for data in pieces]
+
+    def copy(self, offset: int) -> int:
+        """Store the blob at ``offset`` again, and return the new location. May raise ``LostBodyError``."""
+        return self.put(self.read(offset))
 
     @abstractmethod
     def read(self, offset: int) -> bytes:

@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import TypeAlias, TypeVar, final
+from typing import TypeAlias, final
 
 from refjs.storage.cipher import Cipher, Keyring, WrongKey
 from refjs.storage.disk import Disk, Unreadable
-from refjs.storage.log import Codec, DurableLog
 from refjs.storage.write_ahead_log import Wal
-
-E = TypeVar("E")
 
 Moved: TypeAlias = Callable[[str, str, bytes], bytes | None]
 """A function that re-encrypts, with a new key, the data that a log's checkpoint refers to.
@@ -51,6 +48,7 @@ class EncryptedFile:
         known = (self._keys.current, *self._keys.former)
         if not any(self._is_there(key) for key in known):
             others = set(self._disk.list(self._stem)) - {self._name(key) for key in known}
+            others = {file for file in others if "/" not in file.removeprefix(self._stem)}
             if any(file == self._name("") or file.startswith(f"{self._stem}~") for file in others):
                 problem = "the configured key does not match" if self._keys.current else "its key is not configured"
                 raise WrongKey(f"the stored data is encrypted, and {problem}")
@@ -82,9 +80,3 @@ class EncryptedFile:
         Wal(self._disk, *self._locate(current)).reset(held.first_index, checkpoint, held.records)
         self._disk.sync_now()
         return True
-
-
-def open_sealed(disk: Disk, name: str, keys: Keyring, codec: Codec[E]) -> tuple[DurableLog[E], list[tuple[int, E]]]:
-    """Open the log ``name``, which may be encrypted with any of the ``keys``. Raise ``WrongKey`` if none fits."""
-    file, cipher = EncryptedFile(disk, keys, name, stem=name, suffix=".log").open_with_current_key()
-    return DurableLog.open(disk, file, codec, cipher)

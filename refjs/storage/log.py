@@ -55,9 +55,13 @@ class Log(ABC, Generic[E]):
     def leads(self) -> bool:
         """Return whether this replica may currently propose entries."""
 
-    def takes_rows(self) -> bool:
-        """Return whether consecutive publishes should be proposed as one entry."""
+    def takes_row(self, count: int, size: int) -> bool:
+        """Return whether ``count`` plain publishes may form one entry. They count as at most ``size`` stored bytes."""
         return True
+
+    def limits_rows(self) -> bool:
+        """Return whether an entry of consecutive publishes must stay small, because bodies are read from the entry."""
+        return False
 
     def hands_over(self) -> bool:
         """Return whether this replica is transferring leadership, so that its earlier proposals may still commit."""
@@ -151,6 +155,7 @@ class DurableLog(Log[E]):
         """Open the log in the file ``name``. Return the log and the (index, entry) pairs after its snapshot."""
         wal = Wal(disk, name, cipher)
         recovery = wal.recover()
+        wal.migrate(recovery)
         log = DurableLog(wal, codec)
         log.torn_bytes, log.snapshot, log.repaired = recovery.torn_bytes, recovery.checkpoint, recovery.repaired
         entries: list[tuple[int, E]] = []

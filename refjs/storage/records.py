@@ -3,6 +3,10 @@
 A record begins with its length, its number, a checksum of its data, and a checksum of those three fields. The record's
 data follows the header, and the record ends with a nonzero marker byte.
 
+The checksum of the header is seeded with the file's *salt* plus the record's offset. A record is therefore valid only
+at the position for which it was written, and a misdirected write is detected as damage. Store formats 1 to 4 have no
+salt.
+
 The record format distinguishes a record that was torn by a crash from a record that was damaged later. A torn write
 leaves a prefix of the appended bytes, possibly followed by zeros. Invalid content that does not look like a torn write
 is treated as damage. Mistaking a torn write for damage causes only a false alarm, whereas mistaking damage for a torn
@@ -25,12 +29,19 @@ _NUMBER_AT: Final = 4
 """The offset of the record number within a record's header."""
 _CHECK_SIZE: Final = 4
 _crc32: Final = crc32  # Compiled code accesses a ``Final`` name directly, but has to look up an imported name.
+_pack_frame: Final = _FRAME.pack
+_unpack_checked: Final = _CHECKED.unpack_from
 _CLOSE: Final = b"\xa5"
+_CLOSE_BYTE: Final = 0xA5
+_FRAME_END: Final = 16
+"""The size of ``_FRAME``, which compiled code would otherwise look up for each record."""
 FRAME_SIZE: Final = _FRAME.size + _CHECK_SIZE
 OVERHEAD: Final = FRAME_SIZE + len(_CLOSE)
 """The number of bytes that a record occupies in addition to its data."""
 TORN: Final = -1
 BAD_FRAME: Final = -2
+UNSALTED: Final = 0
+"""The salt of a file from store formats 1 to 4, whose records are valid at any position."""
 
 
 @final
@@ -62,19 +73,33 @@ class Found:
         self.problem = problem
 
 
-def pack(number: int, data: bytes) -> bytes:
-    """Encode ``data`` as a record with the given number."""
-    head = _FRAME.pack(len(data), number, _crc32(data))
-    return b"%b%b%b%b" % (head, _crc32(head).to_bytes(_CHECK_SIZE, "little"), data, _CLOSE)
+def salt_of(identity: str) -> int:
+    """Return the salt of the file that ``identity`` names. The result is never ``UNSALTED``."""
+    return _crc32(identity.encode("utf-8", "surrogatepass")) + 1
 
 
-def pack_loose(pieces: list[bytes], beginning: bytes) -> list[bytes]:
-    """Encode each of ``pieces`` as an unnumbered record whose data is prefixed with ``beginning``."""
+def shifted(salt: int, at: int) -> int:
+    """Return the salt for a record or buffer that starts at offset ``at`` of a file with the given ``salt``."""
+    return salt + at if salt else UNSALTED
+
+
+def pack(number: int, data: bytes, salt: int = UNSALTED) -> bytes:
+    """Encode ``data`` as a record with the given number. ``salt`` must be ``shifted`` to the record's offset."""
+    head = _pack_frame(len(data), number, _crc32(data))
+    return b"%b%b%b%b" % (head, _crc32(head, salt).to_bytes(_CHECK_SIZE, "little"), data, _CLOSE)
+
+
+def pack_loose(pieces: list[bytes], beginning: bytes, salt: int) -> list[bytes]:
+    """Encode ``pieces`` as consecutive unnumbered records, and prefix the data of each with ``beginning``.
+
+    ``salt`` must be ``shifted`` to the offset of the first record.
+    """
     records: list[bytes] = []
     size, checked = len(beginning), _crc32(beginning)
     for piece in pieces:
         head = _FRAME.pack(size + len(piece), 0, _crc32(piece, checked))
-        check = _crc32(head).to_bytes(_CHECK_SIZE, "little")
+        check = _crc32(head, salt).to_bytes(_CHECK_SIZE, "little")
+        salt = shifted(salt, OVERHEAD + size + len(piece))
         records.append(b"%b%b%b%b%b" % (head, check, beginning, piece, _CLOSE))
     return records
 
@@ -84,12 +109,12 @@ def written_size(data: bytes) -> int:
     return len(data.rstrip(b"\0"))
 
 
-def look(data: bytes, at: int, written: int) -> Found:
+def look(data: bytes, at: int, written: int, salt: int) -> Found:
     """Parse the record at offset ``at``. ``written`` is the size of the file without its trailing zeros."""
     if written <= at + FRAME_SIZE:
         return Found(TORN, 0)
     size, number, checksum, frame_checksum = _CHECKED.unpack_from(data, at)
-    if _crc32(data[at : at + _FRAME.size]) != frame_checksum:
+    if _crc32(data[at : at + _FRAME.size], shifted(salt, at)) != frame_checksum:
         return Found(BAD_FRAME, 0, "a record's frame does not check")
     end = at + FRAME_SIZE + size
     if written <= end:
@@ -99,19 +124,37 @@ def look(data: bytes, at: int, written: int) -> Found:
     return Found(size, number)
 
 
-def length(head: bytes) -> int:
+def read_intact(data: bytes, at: int, salt: int) -> tuple[int, bytes] | None:
+    """Return the number and the data of the record at offset ``at``, or None if ``look`` would report anything else.
+
+    ``salt`` must be ``shifted`` to the record's offset.
+    """
+    begin = at + _FRAME_END + _CHECK_SIZE
+    if len(data) <= begin:
+        return None
+    head: tuple[int, int, int, int] = _unpack_checked(data, at)
+    end = begin + head[0]
+    if len(data) <= end or data[end] != _CLOSE_BYTE:
+        return None
+    content = data[begin:end]
+    frame_checksum: int = _crc32(data[at : at + _FRAME_END], salt)
+    checksum: int = _crc32(content)
+    return (head[1], content) if frame_checksum == head[3] and checksum == head[2] else None
+
+
+def length(head: bytes, salt: int) -> int:
     """Return the data length from the record header ``head``, or -1 if the header fails its checksum."""
-    if len(head) < FRAME_SIZE or _crc32(head[: _FRAME.size]) != number_at(head, _FRAME.size):
+    if len(head) < FRAME_SIZE or _crc32(head[: _FRAME.size], salt) != number_at(head, _FRAME.size):
         return -1
     size: int = _FRAME.unpack_from(head)[0]
     return size
 
 
-def next_record(data: bytes, at: int, written: int) -> int:
+def next_record(data: bytes, at: int, written: int, salt: int) -> int:
     """Return the offset of the next intact record at or after ``at``, or ``written`` if there is none."""
     while at < written:
-        if number_at(data, at + _FRAME.size) == _crc32(data[at : at + _FRAME.size]):
-            found = look(data, at, written)
+        if number_at(data, at + _FRAME.size) == _crc32(data[at : at + _FRAME.size], shifted(salt, at)):
+            found = look(data, at, written, salt)
             if found.size >= 0 and not found.problem:
                 return at
         mark = data.find(_CLOSE, at, written)
@@ -121,12 +164,12 @@ def next_record(data: bytes, at: int, written: int) -> int:
     return written
 
 
-def find_record(data: bytes, number: int, at: int, written: int) -> int:
+def find_record(data: bytes, number: int, at: int, written: int, salt: int) -> int:
     """Return the offset of the intact record ``number`` at or after ``at``, or -1 if it is not found."""
     wanted = number.to_bytes(8, "little")
     offset = data.find(wanted, at + _NUMBER_AT)
     while offset >= 0:
-        found = look(data, offset - _NUMBER_AT, written)
+        found = look(data, offset - _NUMBER_AT, written, salt)
         if found.size >= 0 and not found.problem:
             return offset - _NUMBER_AT
         offset = data.find(wanted, offset + 1)
@@ -147,13 +190,14 @@ class RecordReader:
     ``offsets`` holds the start offset of each record, and ``end`` is the end offset of the last record.
     """
 
-    __slots__ = ("_end", "_offsets", "first_index", "name")
+    __slots__ = ("_end", "_offsets", "_salt", "first_index", "name")
 
-    def __init__(self, name: str, first_index: int, offsets: list[int], end: int) -> None:
+    def __init__(self, name: str, first_index: int, offsets: list[int], end: int, salt: int) -> None:
         self.name = name
         self.first_index = first_index
         self._offsets = offsets
         self._end = end
+        self._salt = salt
 
     def __contains__(self, index: int) -> bool:
         return 0 <= index - self.first_index < len(self._offsets)
@@ -162,7 +206,7 @@ class RecordReader:
         """Return a reader for the records up to ``index`` that uses ``name``, a hard link to the same file."""
         count = max(0, index + 1 - self.first_index)
         end = self._offsets[count] if count < len(self._offsets) else self._end
-        return RecordReader(name, self.first_index, self._offsets[:count], end)
+        return RecordReader(name, self.first_index, self._offsets[:count], end, self._salt)
 
     def size_after(self, index: int) -> int:
         """Return the total size in bytes of the records after ``index``."""
@@ -190,7 +234,7 @@ class RecordReader:
         records: list[bytes] = []
         for number in range(at, after):
             start = offsets[number] - begin
-            found = look(data, start, len(data))
+            found = look(data, start, len(data), shifted(self._salt, begin))
             if found.size < 0 or found.problem or found.number != self.first_index + number:
                 break
             records.append(data[start + FRAME_SIZE : start + FRAME_SIZE + found.size])

@@ -16,7 +16,7 @@ _UNKNOWN: Final = 1 << 60
 
 @final
 class _Use:
-    __slots__ = ("is_kept", "size", "used", "was_dead")
+    __slots__ = ("begin", "is_kept", "salt", "size", "used", "was_dead")
 
     def __init__(self) -> None:
         self.size = 0
@@ -26,6 +26,10 @@ class _Use:
         """Whether the segment is damaged and must be kept. Unreadable data is never deleted."""
         self.was_dead = False
         """Whether the segment was already completely unused when the second-newest checkpoint was written."""
+        self.begin = 0
+        """The offset of the first record if the segment is a Raft log file, or else 0."""
+        self.salt = 0
+        """The salt of the records if the segment is a Raft log file."""
 
     def is_dead(self) -> bool:
         return self.size > 0 and self.used == 0 and not self.is_kept
@@ -80,11 +84,30 @@ class SegmentUsage:
         self.claim(number << SEGMENT_SHIFT, 0)
         self._uses[number].is_kept = True
 
-    def close(self, number: int, size: int) -> None:
-        """Record the final size of a completed segment, and find the segments that can now be deleted."""
+    def add_log(self, number: int, begin: int, salt: int) -> None:
+        """Record that the segment ``number`` is a Raft log file whose records start at offset ``begin``."""
+        self.claim(number << SEGMENT_SHIFT, 0)
+        self._uses[number].begin, self._uses[number].salt = begin, salt
+
+    def log_layout(self, number: int) -> tuple[int, int]:
+        """Return the offset of the first record and the salt of a Raft log file, or zeros for any other segment."""
+        use = self._uses.get(number)
+        return (0, 0) if use is None else (use.begin, use.salt)
+
+    def size(self, number: int) -> int:
+        """Return the size of a completed segment, or 0 if the segment is unknown or still being written."""
+        use = self._uses.get(number)
+        return 0 if use is None else use.size
+
+    def complete(self, number: int, size: int) -> None:
+        """Record the final size of a segment."""
         self.claim(number << SEGMENT_SHIFT, 0)
         self._uses[number].size = size
-        self.released += size - self._uses[number].used
+        self.released += max(size - self._uses[number].used, 0)
+
+    def close(self, number: int, size: int) -> None:
+        """Complete a segment, and find the segments that can now be deleted. Call this once for each checkpoint."""
+        self.complete(number, size)
         for known, use in list(self._uses.items()):
             if use.is_dead() and use.was_dead:
                 self._dead.append(known)
@@ -98,9 +121,10 @@ class SegmentUsage:
             del self._uses[number]
         self._dead += dead
 
-    def has_unused(self) -> bool:
-        """Return whether any older segment is completely unused."""
-        return any(use.is_dead() for use in self._uses.values())
+    def is_unused(self, number: int) -> bool:
+        """Return whether no data in the segment ``number`` is in use."""
+        use = self._uses.get(number)
+        return use is None or use.used == 0
 
     def has_dead(self) -> bool:
         """Return whether any segments are marked for deletion."""
@@ -167,12 +191,15 @@ class SegmentUsage:
         """Encode the size and the bytes in use of every segment into ``writer``."""
         writer.u64(len(self._uses))
         for number, use in self._uses.items():
-            writer.u64s([number, use.size, use.used, int(use.is_kept), int(use.was_dead)])
+            layout = [use.begin, use.salt] if use.begin else []
+            writer.u64s([number, use.size, use.used, int(use.is_kept), int(use.was_dead), *layout])
 
     def read(self, reader: Reader) -> None:
         """Load the usage counts that ``write`` encoded."""
         self._uses, self.released = {}, _UNKNOWN
         for _ in range(reader.count()):
-            number, size, used, is_kept, was_dead = reader.u64s()
+            number, size, used, is_kept, was_dead, *layout = reader.u64s()
             use = self._uses[number] = _Use()
+            if layout:
+                use.begin, use.salt = layout
             use.size, use.used, use.is_kept, use.was_dead = size, used, is_kept == 1, was_dead == 1

@@ -7,6 +7,9 @@ Recovery therefore needs to replay only the newest segment file. An older segmen
 In each segment file, the checkpoint is followed by records (``storage.records``). A record is either a log entry, which
 has an index, or a *loose record*, which has no index and is found only by its location on disk.
 
+A completed segment file can be compressed (``storage.compressed_disk``), which does not change any location. In a
+replica's body store, most segment files are earlier Raft log files (``storage.log_segments``).
+
 Writes are buffered, and ``flush`` writes them to disk once per event loop turn (docs/decisions/0020). Recovery
 truncates a record that was torn by a crash. Recovery reports a damaged range of a file as a ``Hole``, and still reads
 the records after the damage.
@@ -15,7 +18,7 @@ the records after the damage.
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Callable
+from contextlib import suppress
 from dataclasses import field
 from itertools import accumulate
 from struct import Struct
@@ -26,12 +29,15 @@ from refjs.lazy_dataclass import dataclass
 from refjs.storage.body_store import SEGMENT_SHIFT, LostBodyError
 from refjs.storage.cipher import Cipher, WrongKey
 from refjs.storage.codec import CorruptData, Reader, Writer
+from refjs.storage.compressed_disk import CONTEXT, CompressedDisk, Compression
 from refjs.storage.disk import Disk, Unreadable
+from refjs.storage.log_segments import IN_ENTRY, LogSegments, offset_in_file
+from refjs.storage.read_cache import ReadCache
 from refjs.storage.records import (
     FRAME_SIZE,
     OVERHEAD,
     TORN,
-    Found,
+    UNSALTED,
     find_record,
     length,
     look,
@@ -39,21 +45,22 @@ from refjs.storage.records import (
     number_at,
     pack,
     pack_loose,
+    salt_of,
+    shifted,
     written_size,
 )
 from refjs.storage.segment_usage import SegmentUsage
 
-VERSION: Final = 1
+VERSION: Final = 2
+"""The format version of a segment file. The checksums of version 1 have no salt."""
 _MAGIC: Final = b"rjsg"
 # magic, version, encrypted flag, segment number, first index, checkpoint length, checkpoint checksum
 _HEADER: Final = Struct("<4sHHQQQI")
 _CHECK: Final = Struct("<I")
-_CONTEXT: Final = Struct("<QQ")
 _HEADER_SIZE: Final = _HEADER.size + _CHECK.size
 _OFFSET: Final = (1 << SEGMENT_SHIFT) - 1
-_WINDOWS_MAX: Final = 8
-_NEAR: Final = 4 << 10
-_AHEAD: Final = 64 << 10
+_COMPRESSED_MIN: Final = 16 << 10
+"""The size in bytes below which compressing a segment would free too few disk blocks."""
 
 
 @final
@@ -93,43 +100,6 @@ class Opened:
 
 
 @final
-class ReadCache:
-    """A read-ahead cache for numbered files.
-
-    The cache keeps recently read ranges, so reading messages in order rarely needs disk access. The caller must clear
-    the cache with ``forget`` if any existing bytes of a file change.
-    """
-
-    def __init__(self, disk: Disk, name: Callable[[int], str]) -> None:
-        """Create a cache that reads from ``disk``. ``name`` maps a file number to a file name."""
-        self._disk = disk
-        self._name = name
-        self._windows: list[tuple[int, int, bytes]] = []
-
-    def forget(self) -> None:
-        """Discard all cached data."""
-        self._windows = []
-
-    def around(self, number: int, at: int, size: int) -> tuple[bytes, int]:
-        """Return a buffer of bytes from the file ``number``, and the position of file offset ``at`` in the buffer.
-
-        The returned buffer holds at least ``size`` bytes from offset ``at``, unless the file ends earlier.
-        """
-        ahead = _NEAR
-        for index, (file, begin, data) in enumerate(self._windows):
-            if file == number and begin <= at <= begin + len(data):
-                if at + size <= begin + len(data):
-                    return data, at - begin
-                ahead = _AHEAD  # The access is sequential, so read further ahead.
-                del self._windows[index]
-                break
-        data = self._disk.read_part(self._name(number), at, max(size, ahead))
-        self._windows.insert(0, (number, at, data))
-        del self._windows[_WINDOWS_MAX:]
-        return data, 0
-
-
-@final
 class Segments:
     """The segment files ``<directory>/<number>.seg``. Call ``open`` once, before the first ``roll``.
 
@@ -143,18 +113,39 @@ class Segments:
         """The number of the segment that is being written, or 0 if no segment exists yet."""
         self.size = 0
         """The size of the segment that is being written, including buffered data."""
-        self._disk = disk
+        self.salt = UNSALTED
+        """The salt of the segment that is being written, which is ``UNSALTED`` if an earlier format began it."""
+        self._disk = disk if isinstance(disk, CompressedDisk) else CompressedDisk(disk, cipher)
         self._directory = directory
         self._cipher = cipher
         self._gathered: list[bytes] = []
         self._locations: list[int] = []
         """The file offsets of the buffered records, computed on demand when a buffered record is read."""
         self._written = 0
-        self._windows = ReadCache(disk, self.name)
+        self._named = 0, ""
+        """The number and the name of the file that was written last."""
+        self._windows = ReadCache(self._disk, self.name)
+        self._salts: dict[int, int] = {}
+        self.logs = LogSegments(self._disk, self.name, cipher)
+        self._uncompressed: dict[int, None] = {}
+        """The completed segments that may not be compressed yet, oldest first."""
 
     def name(self, number: int) -> str:
         """Return the file name of the segment ``number``."""
         return f"{self._directory}/{number:08d}.seg"
+
+    def _salt_of(self, number: int) -> int:
+        salt = self._salts.get(number)
+        if salt is None:
+            salt = self._salts[number] = salt_of(self.name(number))
+        return salt
+
+    def _salt_in(self, number: int, data: bytes) -> int:
+        """Return the salt with which the segment file that starts with ``data`` was written."""
+        salt = self._salt_of(number)
+        if _has_header(data):
+            return salt if _HEADER.unpack_from(data)[1] >= VERSION else UNSALTED
+        return salt if next_record(data, _HEADER_SIZE, len(data), salt) < len(data) else UNSALTED
 
     # -- opening ------------------------------------------------------------------------------------------------
 
@@ -188,6 +179,7 @@ class Segments:
         found.is_new = not after
         if after:  # Append to the newest segment file that recovery did not remove.
             self.number = after[0][0]
+        self._uncompressed = dict.fromkeys([number for number in numbers if number < self.number])
         return found
 
     def _outlives_former(self, number: int) -> bool:
@@ -202,37 +194,71 @@ class Segments:
     def _numbers(self) -> list[int]:
         return [int(name[-12:-4]) for name in self._disk.list(f"{self._directory}/") if name.endswith(".seg")]
 
-    def resume(self, usage: Reader | None) -> None:
+    def resume(self, usage: Reader | None, *, beside_log: bool = False) -> None:
         """Start a new segment, for a caller that stores its checkpoint elsewhere, such as in a Raft snapshot.
 
         Call ``resume`` instead of ``open`` if the checkpoint is not stored in the segment files. ``usage`` holds the
         per-segment usage counts that were saved with the checkpoint. Segments that are not listed in ``usage`` are
         deleted. If ``usage`` is None, all segments are deleted.
+
+        If ``beside_log`` is set, a segment number is reserved for the Raft log before each new segment, and the file of
+        a new segment is created only when it is needed.
         """
         self.usage, self._gathered, self._locations = SegmentUsage(), [], []
         if usage is not None:
             self.usage.read(usage)
         numbers = self._numbers()
-        self.number = max([self.number, *numbers])
+        self.number = max([self.number, *numbers, *self.usage.used()])
         self._remove_unknown(numbers, self.number + 1)
+        self._uncompressed = dict.fromkeys([number for number in numbers if number in self.usage])
+        for number in self._uncompressed:
+            self.trim(number)
+        self._forget()
+        self.logs.abandon()
+        self._begin(b"", beside_log=beside_log)
+
+    def trim(self, number: int) -> None:
+        """Cut off the entries that were copied to the next Raft log file, if the segment is an earlier log file.
+
+        Call ``trim`` only after the log file has been replaced, because the segment is the same file until then.
+        """
+        name, size = self.name(number), self.usage.size(number)
+        if not size or not self.usage.log_layout(number)[0] or self._disk.is_compressed(name):
+            return
+        with suppress(Unreadable):  # ``check`` reports the file.
+            if self._disk.read_part(name, size, 1):
+                self._disk.truncate(name, size)
+
+    def _forget(self) -> None:
         self._windows.forget()
-        self._begin(b"")
+        self.logs.forget()
+        self._salts = {}
 
     def check(self) -> str:
         """Verify the older segments that hold live data. Return the first problem found, or an empty string."""
         for number, size in self.usage.in_use():
             try:
-                data = self._disk.read(self.name(number))
+                problem = self._check(number, size)
             except Unreadable as error:
                 return str(error)
+            if problem:
+                return problem
+        return ""
+
+    def _check(self, number: int, size: int) -> str:
+        name = self.name(number)
+        if self._disk.is_compressed(name):
+            return self._disk.check(name, size)
+        data, (at, salt) = self._disk.read(name), self.usage.log_layout(number)
+        if not at:
             if not _has_header(data):  # Without the header, the length of the checkpoint is unknown.
-                return f"{self.name(number)} is damaged at byte 0"
-            at = _HEADER_SIZE + _HEADER.unpack_from(data)[5]
-            while at < size:
-                record = look(data, at, len(data))
-                if record.size < 0 or record.problem:
-                    return f"{self.name(number)} is damaged at byte {at}"
-                at += record.size + OVERHEAD
+                return f"{name} is damaged at byte 0"
+            at, salt = _HEADER_SIZE + _HEADER.unpack_from(data)[5], self._salt_in(number, data)
+        while at < size:
+            record = look(data, at, len(data), salt)
+            if record.size < 0 or record.problem:
+                return f"{name} is damaged at byte {at}"
+            at += record.size + OVERHEAD
         return ""
 
     def shortened(self) -> list[tuple[int, str]]:
@@ -268,7 +294,7 @@ class Segments:
         if number == 1:  # The first segment has no checkpoint.
             return begin, ""
         checkpoint = data[_HEADER_SIZE:begin]
-        if len(checkpoint) != length or crc32(checkpoint) != checksum:
+        if len(checkpoint) != length or crc32(checkpoint, self._salt_in(number, data)) != checksum:
             return begin, "the checkpoint fails its checksum"
         reader = Reader(self._open_sealed(checkpoint, number, 0))
         try:
@@ -281,16 +307,17 @@ class Segments:
 
     def _read_records(self, number: int, data: bytes, at: int, found: Opened) -> None:
         name, written, whole = self.name(number), written_size(data), _has_header(data)
+        salt = self.salt = self._salt_in(number, data)
         if not whole:  # The file header is damaged, so the checkpoint's length is unknown. Scan for the first record.
-            at = max(at, find_record(data, self.next_index, at, written))
+            at = max(at, find_record(data, self.next_index, at, written, salt))
         while at < len(data):
-            record = look(data, at, written)
+            record = look(data, at, written, salt)
             if record.size == TORN:
                 break
             if record.problem or (record.number and record.number < self.next_index):
                 # Skip the whole damaged record if its size is known, because its end marker may be damaged too.
                 after = at + 1 if record.size < 0 else at + record.size + OVERHEAD
-                end = next_record(data, after, written)
+                end = next_record(data, after, written, salt)
                 problem = record.problem or "a record is out of order"
                 found.holes.append(
                     Hole(name, at, end, self.next_index, self._index_at(data, end, written) - 1, problem)
@@ -315,7 +342,7 @@ class Segments:
     def _index_at(self, data: bytes, at: int, written: int) -> int:
         """Return the index of the first entry at or after the offset ``at``, or 1 if there is none."""
         while at < written:
-            record = look(data, at, written)
+            record = look(data, at, written, self.salt)
             if record.problem or record.size == TORN:
                 break
             if record.number:
@@ -345,7 +372,7 @@ class Segments:
         """Buffer ``beginning + piece`` as an unnumbered record for each piece, and return the disk locations."""
         if self._cipher is not None:
             return [self._gather(0, beginning + data) for data in pieces]
-        records = pack_loose(pieces, beginning)
+        records = pack_loose(pieces, beginning, shifted(self.salt, self.size))
         locations = list(accumulate(map(len, records), initial=(self.number << SEGMENT_SHIFT) | self.size))
         self._gathered += records
         self.size = locations.pop() & _OFFSET
@@ -354,8 +381,8 @@ class Segments:
     def _gather(self, index: int, data: bytes) -> int:
         at = self.size
         if self._cipher is not None:
-            data = self._cipher.seal(data, _CONTEXT.pack(self.number, at))
-        record = pack(index, data)
+            data = self._cipher.seal(data, CONTEXT.pack(self.number, at))
+        record = pack(index, data, shifted(self.salt, at))
         self._gathered.append(record)
         self.size = at + len(record)
         return (self.number << SEGMENT_SHIFT) | at
@@ -369,31 +396,45 @@ class Segments:
         """Write the buffered records to disk."""
         if self._gathered:
             gathered, self._gathered, self._locations = self._gathered, [], []
-            self._disk.append(self.name(self.number), b"".join(gathered))
+            if self._named[0] != self.number:
+                self._named = self.number, self.name(self.number)
+            self._disk.append(self._named[1], b"".join(gathered))
             self._written = self.size
 
-    def roll(self, checkpoint: bytes) -> None:
-        """Start a new segment file with ``checkpoint``, which is the state after applying all entries so far."""
+    def roll(self, checkpoint: bytes, *, beside_log: bool = False) -> None:
+        """Start a new segment file with ``checkpoint``, which is the state after applying all entries so far.
+
+        ``beside_log`` has the same meaning as for ``resume``.
+        """
         self.flush()
         if self.number:
             self.usage.close(self.number, self.size)
-        self._begin(checkpoint)
+            if beside_log:
+                self._uncompressed[self.logs.number] = None
+            self._uncompressed[self.number] = None
+        self._begin(checkpoint, beside_log=beside_log)
 
-    def _begin(self, checkpoint: bytes) -> None:
-        number = self.number + 1
-        content = b"" if number == 1 else self._checkpoint(number, checkpoint)
+    def _begin(self, checkpoint: bytes, *, beside_log: bool) -> None:
+        number = self.number + (2 if beside_log else 1)
+        content = b"" if number == 1 or beside_log else self._checkpoint(number, checkpoint)
+        salt = self._salt_of(number)
         head = _HEADER.pack(
-            _MAGIC, VERSION, self._cipher is not None, number, self.next_index, len(content), crc32(content)
+            _MAGIC, VERSION, self._cipher is not None, number, self.next_index, len(content), crc32(content, salt)
         )
         data = b"".join((head, _CHECK.pack(crc32(head)), content))
-        self._disk.append(self.name(number), data)
-        self.number, self.size, self._written = number, len(data), len(data)
+        if beside_log:
+            self.logs.reserve(number - 1)
+            self._gathered, self._written = [data], 0
+        else:
+            self._disk.append(self.name(number), data)
+            self._written = len(data)
+        self.number, self.size, self.salt = number, len(data), salt
 
     def _checkpoint(self, number: int, state: bytes) -> bytes:
         writer = Writer()
         self.usage.write(writer)
         content = writer.done() + state
-        return content if self._cipher is None else self._cipher.seal(content, _CONTEXT.pack(number, 0))
+        return content if self._cipher is None else self._cipher.seal(content, CONTEXT.pack(number, 0))
 
     def clean(self, among: list[int] | None = None) -> None:
         """Remove the segment files that are marked for deletion.
@@ -403,7 +444,42 @@ class Segments:
         """
         for number in self.usage.take_dead(among):
             self._disk.remove(self.name(number))
-            self._windows.forget()
+            self._uncompressed.pop(number, None)
+            self._forget()
+
+    # -- compressing --------------------------------------------------------------------------------------------
+
+    def has_uncompressed(self) -> bool:
+        """Return whether ``compress`` has work to do."""
+        return len(self._uncompressed) > 0 or self._disk.job is not None
+
+    def compress(self, apart: bytes) -> None:
+        """Do one step of compressing the completed segments. A record that starts with ``apart`` stays uncompressed.
+
+        A damaged segment is left as it is. Its damage is reported when a message in it is read.
+        """
+        try:
+            while self._disk.job is None and self._uncompressed:
+                number = next(iter(self._uncompressed))
+                del self._uncompressed[number]
+                self._disk.job = self._compression(number, apart)
+            if self._disk.job is not None:
+                self._disk.compress()
+        except (CorruptData, Unreadable):
+            self._disk.abandon()
+
+    def _compression(self, number: int, apart: bytes) -> Compression | None:
+        """Return the job that compresses a segment, or None if the segment is not worth compressing."""
+        name, size, layout = self.name(number), self.usage.size(number), self.usage.log_layout(number)
+        if size < _COMPRESSED_MIN or self.usage.is_unused(number) or self._disk.is_compressed(name):
+            return None
+        if layout[0]:
+            return Compression(name, size, layout, 0, apart)
+        head = self._disk.read_part(name, 0, _HEADER_SIZE)
+        if not _has_header(head) or not self._salt_in(number, head):
+            return None  # The index pages of earlier formats cannot be recognised, so both copies could share a block.
+        begin = _HEADER_SIZE + _HEADER.unpack_from(head)[5]
+        return Compression(name, size, (begin, self._salt_of(number)), number, apart)
 
     # -- reading ------------------------------------------------------------------------------------------------
 
@@ -413,15 +489,14 @@ class Segments:
         A record that is not a log entry has an index of 0. Raise ``LostBodyError`` if the record is damaged.
         """
         number, at = location >> SEGMENT_SHIFT, location & _OFFSET
-        if number == self.number and at >= self._written:
-            data, begin = self._find_gathered(at), 0
-            record = look(data, begin, len(data))
-        else:
-            data, begin, record = self._read_record(number, at)
+        if number != self.number or at < self._written:
+            index, data = self._windows.record(number, at, self._salt_of(number))
+            return index, self._open_sealed(data, number, at)
+        data = self._find_gathered(at)
+        record = look(data, 0, len(data), shifted(self.salt, at))
         if record.size < 0 or record.problem:
             raise LostBodyError(f"{self.name(number)} is damaged at byte {at}")
-        begin += FRAME_SIZE
-        return record.number, self._open_sealed(data[begin : begin + record.size], number, at)
+        return record.number, self._open_sealed(data[FRAME_SIZE : FRAME_SIZE + record.size], number, at)
 
     def _find_gathered(self, at: int) -> bytes:
         """Return the buffered record that will be written at offset ``at``, or empty bytes if there is none."""
@@ -433,21 +508,8 @@ class Segments:
         found = bisect_left(locations, at)
         return gathered[found] if found < len(locations) and locations[found] == at else b""
 
-    def _read_record(self, number: int, at: int) -> tuple[bytes, int, Found]:
-        """Read the record at ``at``. Return a buffer, the record's position in the buffer, and the parse result."""
-        try:
-            data, begin = self._windows.around(number, at, OVERHEAD)
-            record = look(data, begin, len(data))
-            if record.size == TORN:  # The record may be complete but longer than the bytes read so far.
-                size = length(data[begin : begin + FRAME_SIZE])
-                data, begin = self._windows.around(number, at, max(size, 0) + OVERHEAD)
-                record = look(data, begin, len(data))
-        except Unreadable as error:
-            raise LostBodyError(str(error)) from error
-        return data, begin, record
-
     def _open_sealed(self, data: bytes, number: int, at: int) -> bytes:
-        return data if self._cipher is None else self._cipher.open(data, _CONTEXT.pack(number, at))
+        return data if self._cipher is None else self._cipher.open(data, CONTEXT.pack(number, at))
 
     # -- erasing ------------------------------------------------------------------------------------------------
 
@@ -456,12 +518,27 @@ class Segments:
 
         A record in the newest segment cannot be erased, because the newest segment is replayed at the next startup.
         """
-        number, at = location >> SEGMENT_SHIFT, location & _OFFSET
+        number = location >> SEGMENT_SHIFT
         assert number < self.number, "a record in the newest segment cannot be erased, because a restart replays it"
-        size = length(self._disk.read_part(self.name(number), at, FRAME_SIZE))
-        if size > 0:
-            self._disk.overwrite(self.name(number), at, pack(0, bytes(size)))
-            self._windows.forget()
+        name, (begin, salt) = self.name(number), self.usage.log_layout(number)
+        if location & IN_ENTRY and not begin:  # The segment is no longer in use, so ``remove_copies`` deletes it.
+            return
+        at = offset_in_file(location, begin)
+        head = self._disk.read_part(name, at, FRAME_SIZE)
+        for each in (shifted(salt or self._salt_of(number), at), UNSALTED):
+            size = length(head, each)
+            if size > 0:
+                # A damaged entry must stay damaged, because other messages in it could not be moved to safety.
+                is_damaged = begin > 0 and not self._is_intact(name, at, size, each)
+                self._disk.overwrite(name, at, bytes(size + OVERHEAD) if is_damaged else pack(0, bytes(size), each))
+                self._uncompressed[number] = None
+                self._forget()
+                return
+
+    def _is_intact(self, name: str, at: int, size: int, salt: int) -> bool:
+        data = self._disk.read_part(name, at, size + OVERHEAD)
+        found = look(data, 0, len(data), salt)
+        return found.size >= 0 and not found.problem
 
     def remove_copies(self) -> None:
         """Delete compacted segment files immediately, because they still hold copies of the moved messages."""

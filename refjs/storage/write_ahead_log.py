@@ -6,6 +6,9 @@ checkpoint are replaced together, so compaction is one atomic step. Parity data 
 (``storage.parity``) allows some damage to the checkpoint to be repaired. Log files of format version 1 have no parity
 data.
 
+A large checkpoint can be stored in a file of its own, which has the format of a log without records. The log file then
+holds the name of that file in place of the checkpoint.
+
 The record format (``storage.records``) distinguishes three ways in which a file can end:
 
 - A log file is *torn* if it ends inside a record or in zeros, because a crash interrupted the last writes. The torn
@@ -14,6 +17,9 @@ The record format (``storage.records``) distinguishes three ways in which a file
   was fsynced, so recovery stops reading at the damaged record. A damaged file is left unchanged until the caller
   decides how to recover, for example from another replica.
 - A log file is intact if it ends after a complete record.
+
+The checksums of the checkpoint and of every record are salted with the log's name and first index, so data from another
+log or from an earlier version of the file is detected as damage. Log files of format versions 1 and 2 have no salt.
 
 If the log has a cipher, the checkpoint and the data of each record are encrypted. Headers, record numbers and checksums
 are not encrypted.
@@ -26,23 +32,26 @@ from typing import Final, NamedTuple, final
 from zlib import crc32
 
 from refjs.lazy_dataclass import dataclass
-from refjs.storage.cipher import Cipher
+from refjs.storage.cipher import Cipher, WrongKey
 from refjs.storage.disk import Disk, DiskError, Unreadable
 from refjs.storage.parity import guard, guard_size, intact_size, repair
 from refjs.storage.records import (
     FRAME_SIZE,
     OVERHEAD,
     TORN,
+    UNSALTED,
     Damage,
     RecordReader,
     look,
     next_record,
     number_at,
     pack,
+    salt_of,
+    shifted,
     written_size,
 )
 
-VERSION: Final = 2
+VERSION: Final = 3
 _UNGUARDED: Final = 1
 _BAD_CHECKPOINT: Final = "the preface does not check"
 """The error text for a checkpoint that fails its checksum, in which "preface" means the checkpoint.
@@ -50,11 +59,14 @@ _BAD_CHECKPOINT: Final = "the preface does not check"
 The wording of this error must not change, because saved simulation histories contain it.
 """
 _MAGIC: Final = b"rjwl"
+_MAGIC_APART: Final = b"rjwa"
+"""The magic of a log file whose checkpoint is in another file."""
 _HEADER: Final = Struct("<4sIQQI")  # magic, version, first index, checkpoint length, checkpoint checksum
 _CHECK: Final = Struct("<I")
 _HEADER_SIZE: Final = _HEADER.size + _CHECK.size
 _ASIDE: Final = ".damaged"
-_RECORD: Final = b"entry"
+RECORD: Final = b"entry"
+"""The associated data with which every record is encrypted."""
 _CHECKPOINT: Final = b"preface"
 
 
@@ -84,17 +96,29 @@ class _Head(NamedTuple):
     begin: int
     length: int
     checksum: int
+    salt: int
+    is_apart: bool
 
 
-def _read_head(data: bytes) -> _Head | str:
-    """Parse the header of a log file. If the header is invalid, return a description of the problem."""
+def _salt(log: str, first_index: int) -> int:
+    return salt_of(f"{log}#{first_index}")
+
+
+def _read_head(data: bytes, log: str) -> _Head | str:
+    """Parse the header of a file of the log ``log``. If the header is invalid, return a description of the problem.
+
+    Raise ``WrongKey`` if the file has a later format, so that the file is not mistaken for a damaged one.
+    """
     if len(data) < _HEADER_SIZE or crc32(data[: _HEADER.size]) != number_at(data, _HEADER.size):
         return "the header does not check"
     magic, version, first_index, length, checksum = _HEADER.unpack_from(data)
-    if magic != _MAGIC or version not in {_UNGUARDED, VERSION}:
+    if magic not in {_MAGIC, _MAGIC_APART} or version < _UNGUARDED:
         return f"not a log of format version {VERSION}"
-    guarded = guard_size(length) if length and version == VERSION else 0
-    return _Head(first_index, _HEADER_SIZE + guarded, length, checksum)
+    if version > VERSION:
+        raise WrongKey(f"{log} was written by a later version (format {version}, known: {VERSION})")
+    guarded = guard_size(length) if length and version > _UNGUARDED else 0
+    salt = _salt(log, first_index) if version == VERSION else UNSALTED
+    return _Head(first_index, _HEADER_SIZE + guarded, length, checksum, salt, magic == _MAGIC_APART)
 
 
 @final
@@ -107,30 +131,49 @@ class Wal:
     """
 
     __slots__ = (
-        "_begin",
         "_beginning",
         "_checkpoint",
         "_cipher",
         "_disk",
         "_gathered",
+        "_is_linked",
+        "_log",
         "_offsets",
         "_repaired",
         "_size",
         "_tail_unsure",
+        "begin",
+        "checkpoint_as",
+        "checkpoint_file",
         "damage",
         "first_index",
+        "generation",
+        "keep_as",
         "name",
+        "salt",
     )
 
-    def __init__(self, disk: Disk, name: str, cipher: Cipher | None = None) -> None:
+    def __init__(self, disk: Disk, name: str, cipher: Cipher | None = None, *, written_as: str = "") -> None:
+        """Use the file ``name``. If the file is a link to an earlier log file, ``written_as`` is the log's name."""
         self._disk = disk
+        self._log = written_as or name
+        self.salt = UNSALTED
+        self.generation = 0
+        """The number of times that ``reset`` has replaced the file. A record's offset is valid for one generation."""
+        self.keep_as = ""
+        """The name under which the current file is kept when ``reset`` replaces it, or an empty string."""
+        self._is_linked = False
+        self.checkpoint_as = ""
+        """The unused name of a file, in a durable directory, in which the next ``reset`` stores its checkpoint."""
+        self.checkpoint_file = ""
+        """The file that holds the current checkpoint, or an empty string if the log file holds it."""
         self._cipher = cipher
         self.name = name
         self.first_index = 1
         self.damage: Damage | None = None
         self._offsets: list[int] = []
         self._size = 0
-        self._begin = 0
+        self.begin = 0
         """The file offset of the first record."""
         self._gathered: list[bytes] = []
         self._tail_unsure = False
@@ -152,7 +195,14 @@ class Wal:
     @property
     def records_size(self) -> int:
         """The total size of the records in the file, in bytes."""
-        return self._size - self._begin
+        return self._size - self.begin
+
+    def offset_of(self, index: int) -> int:
+        """Return the file offset of the record ``index``, the file size for ``next_index``, or else 0."""
+        at = index - self.first_index
+        if at == len(self._offsets):
+            return self._size
+        return self._offsets[at] if 0 <= at < len(self._offsets) else 0
 
     def recover(self) -> Recovery:
         """Read the log file, truncate any torn write at its end, and return the contents.
@@ -170,15 +220,24 @@ class Wal:
         problem = self._read_header(data)
         if problem:
             return self._damaged(0, problem, 1, b"", [])
-        checkpoint = self._opened(self._checkpoint, _CHECKPOINT) if self._checkpoint else b""
-        self._checkpoint = b""  # The caller keeps the checkpoint, so the log does not need a copy.
+        checkpoint, self._checkpoint = self._checkpoint, b""  # Only the caller keeps the checkpoint.
         return self._read_records(data, checkpoint)
+
+    def migrate(self, recovery: Recovery) -> bool:
+        """Atomically rewrite an intact log of an earlier format, and return whether the log was rewritten.
+
+        ``recovery`` is the result of ``recover``. A damaged log keeps its format until ``reset`` replaces it.
+        """
+        if self.salt or recovery.missing or recovery.damage is not None:
+            return False
+        self.reset(recovery.first_index, recovery.checkpoint, recovery.records)
+        return True
 
     def _read_records(self, data: bytes, checkpoint: bytes) -> Recovery:
         records: list[bytes] = []
         at, written = self._size, written_size(data)
         while at < len(data):
-            found = look(data, at, written)
+            found = look(data, at, written, self.salt)
             if found.size == TORN:
                 break
             problem = found.problem
@@ -187,7 +246,7 @@ class Wal:
             if problem:
                 return self._damaged(at, problem, self.next_index, checkpoint, records)
             begin = at + FRAME_SIZE
-            records.append(self._opened(data[begin : begin + found.size], _RECORD))
+            records.append(self._opened(data[begin : begin + found.size], RECORD))
             self._offsets.append(at)
             at += found.size + OVERHEAD
         self._size = at
@@ -202,13 +261,17 @@ class Wal:
         Return None if ``former`` does not hold the records that immediately precede this log.
         """
         data = self._readable(self.name)
-        head, before = _read_head(data), Wal(self._disk, former, self._cipher).recover()
+        head, before = (
+            _read_head(data, self._log),
+            Wal(self._disk, former, self._cipher, written_as=self._log).recover(),
+        )
         if isinstance(head, str):
             return None
         known = before.records[: head.first_index - before.first_index]
         if not known or before.first_index + len(known) != head.first_index:
             return None
         self.damage, self.first_index, self._size = None, head.first_index, head.begin + head.length
+        self.salt = head.salt
         after = self._read_records(data, b"")
         first_index, checkpoint, records = before.first_index, before.checkpoint, known + after.records
         self.first_index, self._offsets, self._size = first_index, [], 0
@@ -224,27 +287,40 @@ class Wal:
 
     def _read_header(self, data: bytes) -> str:
         """Read the header and the checkpoint. Return a description of any problem, or an empty string."""
-        head = _read_head(data)
+        head = _read_head(data, self._log)
         if isinstance(head, str):
             return head
-        checkpoint = self._whole(head, data[head.begin : head.begin + head.length])
+        checkpoint = self._checkpoint_in(head, data[head.begin : head.begin + head.length])
         if checkpoint is None:
             return _BAD_CHECKPOINT
-        self.first_index, self._checkpoint = head.first_index, checkpoint
-        self._size = self._begin = head.begin + head.length
+        self.first_index, self._checkpoint, self.salt = head.first_index, checkpoint, head.salt
+        self._size = self.begin = head.begin + head.length
         return ""
+
+    def _checkpoint_in(self, head: _Head, stored: bytes) -> bytes | None:
+        """Return the decrypted checkpoint that ``stored`` holds or names, or None if it is damaged beyond repair."""
+        whole = self._whole(head, stored)
+        checkpoint = self._opened(whole, _CHECKPOINT) if whole else whole
+        if checkpoint is None or not head.is_apart:
+            return checkpoint
+        file = checkpoint.decode("utf-8", "surrogatepass")
+        found = Wal(self._disk, file, self._cipher).recover()
+        if not found.checkpoint or found.first_index != head.first_index:
+            return None
+        self.checkpoint_file, self._repaired = file, self._repaired or found.repaired
+        return found.checkpoint
 
     def _whole(self, head: _Head, checkpoint: bytes) -> bytes | None:
         """Return the verified checkpoint, or None if the checkpoint is damaged beyond repair.
 
         A damaged checkpoint is repaired from its parity data, and the repair is written back to the file.
         """
-        if len(checkpoint) == head.length and crc32(checkpoint) == head.checksum:
+        if len(checkpoint) == head.length and crc32(checkpoint, head.salt) == head.checksum:
             return checkpoint
         if len(checkpoint) != head.length or head.begin == _HEADER_SIZE:
             return None
         repaired = repair(checkpoint, self._disk.read_part(self.name, _HEADER_SIZE, head.begin - _HEADER_SIZE))
-        if crc32(repaired) != head.checksum:
+        if crc32(repaired, head.salt) != head.checksum:
             return None
         self._disk.overwrite(self.name, head.begin, repaired)
         self._repaired = f"{self.name}: the damaged checkpoint was repaired from parity data"
@@ -252,13 +328,13 @@ class Wal:
 
     def read_checkpoint(self) -> bytes:
         """Read the current checkpoint from the file. Raise ``DiskError`` if the checkpoint is damaged."""
-        head = _read_head(self._disk.read_part(self.name, 0, _HEADER_SIZE))
+        head = _read_head(self._disk.read_part(self.name, 0, _HEADER_SIZE), self._log)
         if isinstance(head, str):
             raise DiskError(f"{self.name}: {head}")
-        checkpoint = self._whole(head, self._disk.read_part(self.name, head.begin, head.length))
+        checkpoint = self._checkpoint_in(head, self._disk.read_part(self.name, head.begin, head.length))
         if checkpoint is None:
             raise DiskError(f"{self.name}: {_BAD_CHECKPOINT}")
-        return self._opened(checkpoint, _CHECKPOINT) if checkpoint else b""
+        return checkpoint
 
     def _opened(self, data: bytes, context: bytes) -> bytes:
         return data if self._cipher is None else self._cipher.open(data, context)
@@ -273,21 +349,33 @@ class Wal:
 
     def stretch(self) -> RecordReader:
         """Return a reader for the records in the file. The reader is valid until a record is removed."""
-        return RecordReader(self.name, self.first_index, self._offsets, self._size)
+        return RecordReader(self.name, self.first_index, self._offsets, self._size, self.salt)
 
-    def read(self, stretch: RecordReader, first: int, size: int) -> list[bytes]:
+    def read(self, stretch: RecordReader, disk: Disk, first: int, size: int) -> list[bytes]:
         """Read and decrypt records from this log or an earlier version of its file. See ``RecordReader.read``."""
-        return [self._opened(data, _RECORD) for data in stretch.read(self._disk, first, size)]
+        return [self._opened(data, RECORD) for data in stretch.read(disk, first, size)]
+
+    def salt_in(self, data: bytes) -> int:
+        """Return the salt of the records in ``data``, which is the content of a file of this log.
+
+        If the header is damaged, the salt is found only if the damage has spared the first index.
+        """
+        head = _read_head(data, self._log)
+        if not isinstance(head, str):
+            return head.salt
+        salt = _salt(self._log, _HEADER.unpack_from(data.ljust(_HEADER.size, b"\0"))[2])
+        return salt if next_record(data, _HEADER_SIZE, len(data), salt) < len(data) else UNSALTED
 
     def last_found(self) -> int:
         """Return the highest record index in this log or in the preserved copy of its damaged file."""
         data, last = self._readable(f"{self.name}{_ASIDE}"), self.next_index - 1
         written = written_size(data)
-        at = next_record(data, 0, written)
+        salt = self.salt_in(data)
+        at = next_record(data, 0, written, salt)
         while at < written:
-            found = look(data, at, written)
+            found = look(data, at, written, salt)
             last = max(last, found.number)
-            at = next_record(data, at + found.size + OVERHEAD, written)
+            at = next_record(data, at + found.size + OVERHEAD, written, salt)
         return last
 
     def remains(self) -> tuple[bytes, list[bytes]]:
@@ -297,15 +385,15 @@ class Wal:
         from a log file that is encrypted or has no parity data.
         """
         data = self._readable(f"{self.name}{_ASIDE}")
-        head = _read_head(data)
-        if isinstance(head, str) or head.begin == _HEADER_SIZE or self._cipher is not None:
+        head = _read_head(data, self._log)
+        if isinstance(head, str) or head.begin == _HEADER_SIZE or head.is_apart or self._cipher is not None:
             return b"", []
         end, written = head.begin + head.length, written_size(data)
         guarded = data[_HEADER_SIZE : head.begin]
         checkpoint = repair(data[head.begin : end].ljust(head.length, b"\0"), guarded)
         records: list[bytes] = []
         while end < written:
-            found = look(data, end, written)
+            found = look(data, end, written, head.salt)
             if found.size < 0 or found.problem or found.number != head.first_index + len(records):
                 break
             records.append(data[end + FRAME_SIZE : end + FRAME_SIZE + found.size])
@@ -323,7 +411,7 @@ class Wal:
         assert index == self.next_index, f"{self.name}: record {index} cannot follow {self.next_index - 1}"
         if self._size == 0:
             self.reset(*self._beginning)
-        frame = pack(index, self._sealed(data, _RECORD))
+        frame = pack(index, self._sealed(data, RECORD), shifted(self.salt, self._size))
         self._gathered.append(frame)
         self._offsets.append(self._size)
         self._size += len(frame)
@@ -372,23 +460,35 @@ class Wal:
 
         The checkpoint covers all records before ``first_index``, and the new records start at ``first_index``.
         """
+        self.link()
         self._gathered = []
         self._put_aside()
+        salt, file, self.checkpoint_as = _salt(self._log, first_index), self.checkpoint_as, ""
+        if file:
+            Wal(self._disk, file, self._cipher).reset(first_index, checkpoint, [])
+            checkpoint = file.encode("utf-8", "surrogatepass")
         kept = self._sealed(checkpoint, _CHECKPOINT) if checkpoint else b""
-        head = _HEADER.pack(_MAGIC, VERSION, first_index, len(kept), crc32(kept))
+        head = _HEADER.pack(_MAGIC_APART if file else _MAGIC, VERSION, first_index, len(kept), crc32(kept, salt))
         parts = [head, _CHECK.pack(crc32(head)), guard(kept) if kept else b"", kept]
         size = begin = sum(map(len, parts))
         offsets: list[int] = []
         for number, data in enumerate(records):
-            frame = pack(first_index + number, self._sealed(data, _RECORD))
+            frame = pack(first_index + number, self._sealed(data, RECORD), shifted(salt, size))
             parts.append(frame)
             offsets.append(size)
             size += len(frame)
         self._disk.replace(self.name, b"".join(parts))
         self.first_index, self._offsets, self._size = first_index, offsets, size
-        self._begin = begin
+        self.begin, self.salt, self.keep_as, self._is_linked = begin, salt, "", False
+        self.checkpoint_file, self.generation = file, self.generation + 1
         self._beginning = (1, b"", [])
         self._tail_unsure = False
+
+    def link(self) -> None:
+        """Give the current file its second name ``keep_as``, if there is one. The next fsync makes the name durable."""
+        if self.keep_as and not self._is_linked:
+            self._disk.link(self.name, self.keep_as)
+            self._is_linked = True
 
     def _put_aside(self) -> None:
         """Preserve a copy of a damaged file, because unreadable data is never deleted."""

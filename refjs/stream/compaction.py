@@ -8,8 +8,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.storage.body_store import LostBodyError
-from refjs.stream.message_index import ROWS
+from refjs.storage.body_store import SEGMENT_SHIFT, BodyStore, LostBodyError
+from refjs.stream.message_index import ROWS, MessageIndex
 from refjs.stream.store import MessageStore
 from refjs.types.units import Seq
 
@@ -44,12 +44,27 @@ def empty_segment(store: MessageStore, segment: int, start: Seq = 0, most: int =
                 continue
             if most <= 0:
                 return seq
-            most, row = most - 1, pages.get(seq)
-            assert row is not None, "moving a message does not remove it"
-            try:
-                data = body_store.read(row.location)
-            except LostBodyError:
-                continue
-            body_store.release(row.location, row.size)
-            pages.move(seq, body_store.put(data))
+            most -= 1
+            _move(pages, body_store, seq)
     return 0 if pages.forget_segment(segment, max(most // _PAGE_COST, 1)) else max(pages.end, 1)
+
+
+def empty_range(store: MessageStore, start: int, end: int) -> None:
+    """Move the bodies at the locations ``[start, end)`` of one segment."""
+    pages, body_store = store.pages, store.body_store
+    assert pages is not None
+    assert body_store is not None
+    seqs = [seq for number in pages.around(start >> SEGMENT_SHIFT) for seq in pages.located(number, start, end)]
+    for seq in seqs:
+        _move(pages, body_store, seq)
+
+
+def _move(pages: MessageIndex, body_store: BodyStore, seq: Seq) -> None:
+    row = pages.get(seq)
+    assert row is not None, "moving a message does not remove it"
+    try:
+        location = body_store.copy(row.location)
+    except LostBodyError:
+        return
+    body_store.release(row.location, row.size)
+    pages.move(seq, location)

@@ -18,7 +18,9 @@ IMPOSSIBLE: Final = U64_MAX
 
 The placeholder never matches a real sequence, so the publish is rejected (STR-EXP-002).
 """
-_MSG_ID: Final = b"Msg-Id:"
+_ID_FIRST: Final = b"NATS/1.0\r\nNats-Msg-Id:"
+_BLOCK_END: Final = b"\r\n\r\n"
+_NO_LINE_FEEDS: Final = bytes.maketrans(b"\n", b" ")
 
 
 @final
@@ -87,18 +89,25 @@ class Conditions:
             self.scheduled = True
 
 
+def only_id(block: bytes) -> bytes | None:
+    """Return the message ID if it is the only header in ``block``, which is the usual case, or else None."""
+    if not block.startswith(_ID_FIRST) or not block.endswith(_BLOCK_END):
+        return None
+    value = block[len(_ID_FIRST) : len(block) - len(_BLOCK_END)]
+    if value.translate(_NO_LINE_FEEDS) != value:
+        return None
+    return value.lstrip(b" ")
+
+
 def read_conditions(block: bytes) -> Conditions | None:
     """Return the conditions in the header ``block``, or None if the block has no ``Nats-*`` header."""
+    msg_id = only_id(block)
+    if msg_id is not None:
+        conditions = Conditions([])
+        conditions.msg_id = msg_id
+        return conditions
     stated = block.split(b"\r\nNats-")[1:]
-    if not stated:
-        return None
-    line = stated[0]
-    if len(stated) > 1 or line[: len(_MSG_ID)] != _MSG_ID:
-        return Conditions(stated)
-    conditions = Conditions([])  # Fast path: the message ID is usually the only ``Nats-*`` header.
-    end = line.find(CRLF)
-    conditions.msg_id = line[len(_MSG_ID) : end if end >= 0 else len(line)].lstrip(b" ")
-    return conditions
+    return Conditions(stated) if stated else None
 
 
 def _sequence(value: bytes) -> Seq:

@@ -105,7 +105,7 @@ def _check_renaming(config: StreamConfig, *, pedantic: bool) -> ApiError | None:
     """Check the stream's subject transform and its republish configuration."""
     refused = None if config.subject_transform is None else check_transform(config.subject_transform)
     if refused is None and config.republish is not None:
-        refused = fill_republish(config.republish, config.subjects, pedantic=pedantic)
+        refused = fill_republish(config.republish, config.subjects, config.subject_transform, pedantic=pedantic)
     return refused
 
 

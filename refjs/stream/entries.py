@@ -276,10 +276,8 @@ class PublishEncoder:
     def encode(self, entry: Publish) -> bytes:
         """Return the canonical encoding of ``entry``."""
         if entry.subject is not self._subject:
-            writer = Writer()
-            writer.u64(_PUBLISH)
-            writer.blob(entry.subject)
-            self._subject, self._begin = entry.subject, self._prefix + writer.done()
+            self._subject = subject = entry.subject
+            self._begin = b"%b%b%b%b" % (self._prefix, varint(_PUBLISH), varint(len(subject)), subject)
         if entry.timestamp != self._timestamp:
             self._timestamp, self._end = entry.timestamp, varint(zigzag(entry.timestamp))
         body = entry.body
@@ -300,6 +298,15 @@ def read_stream_entry(reader: Reader) -> StreamEntry:
     if kind == _FIRE_AT:
         return Fire(reader.u64(), reader.blob(), reader.i64(), reader.blob())
     return _read_removal(reader, kind)
+
+
+def read_published_body(reader: Reader) -> bytes | None:
+    """Decode only the body of the next stream entry. Return None if the entry is not a ``Publish``."""
+    if reader.u64() != _PUBLISH:
+        return None
+    reader.blob()
+    reader.u64()
+    return reader.blob()
 
 
 def _read_removal(reader: Reader, kind: int) -> Removal:

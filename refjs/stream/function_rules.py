@@ -139,12 +139,18 @@ def transform_fault(transform: SubjectTransform) -> str:
     return parsed if isinstance(parsed, str) else ""
 
 
-def fill_republish(republish: Republish, subjects: list[str], *, pedantic: bool) -> ApiError | None:
+def fill_republish(
+    republish: Republish, subjects: list[str], transform: SubjectTransform | None, *, pedantic: bool
+) -> ApiError | None:
     """Validate a stream's republish settings, and default the source subject to ``>`` (STR-CFG-024)."""
     if not republish.src:
         if pedantic:
             return PEDANTIC.filled("republish source can not be empty")
         republish.src = _EVERYTHING
+    if republish.src == republish.dest == _EVERYTHING and transform is not None and subjects == [transform.src]:
+        if pedantic:
+            return PEDANTIC.filled("implicit republish based on subject transform")
+        republish.src = republish.dest = transform.dest
     if not republish.dest:
         return None
     source, destination = republish.src.encode(), republish.dest.encode()

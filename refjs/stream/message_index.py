@@ -12,17 +12,27 @@ from __future__ import annotations
 
 from array import array
 from collections.abc import Iterator
+from itertools import islice
 from struct import Struct
 from sys import byteorder
 from typing import Final, final
 
-from refjs.storage.body_store import SEGMENT_SHIFT, BodyStore, LostBodyError
+from refjs.storage.body_store import REDUNDANT, SEGMENT_SHIFT, BodyStore, LostBodyError
 from refjs.storage.codec import Reader, Writer
+from refjs.stream.page_encoding import decode_page, encode_page
 from refjs.types.message import StoredMessage
 from refjs.types.units import Nanos, Seq
 
 ROWS: Final = 1024
 _LOADED_MAX: Final = 64
+_DEFLATED_MIN: Final = 256
+"""The number of rows from which a page is deflated."""
+_FEW_CHANGES: Final = 64
+"""A page that is evicted after fewer changes is likely to change again soon, so deflating it is not worth the time."""
+_APART: Final = 4096
+"""The minimum distance in bytes between the two copies of a deflated page, which is the size of a disk block."""
+_EVICTED_SHARE: Final = 8
+"""When a modified page is evicted, the modified pages in this oldest fraction of the cache are written with it."""
 _FIELDS: Final = 7
 """The number of integers that describe one page in the saved index."""
 # The fields of an index row are the subject ID (0 if there is no message), the header size, the body size, the
@@ -30,6 +40,8 @@ _FIELDS: Final = 7
 _ROW: Final = Struct("<IIIqQQQ")
 _CHAIN: Final = Struct("<I")
 _LINK: Final = Struct("<Q")
+_pack_row: Final = _ROW.pack  # Compiled code would look up the method for each row.
+_unpack_row: Final = _ROW.unpack_from
 _ROW_SIZE: Final = _ROW.size
 _ROW_NUMBERS: Final = _ROW_SIZE // _CHAIN.size
 _LOCATION_AT: Final = 20
@@ -53,12 +65,13 @@ class IndexRow:
 class _Page:
     """The index rows of consecutive sequences. ``rows`` is empty while the page is not loaded into memory."""
 
-    __slots__ = ("count", "highest", "is_changed", "is_loaded", "location", "lowest", "rows", "size", "twin")
+    __slots__ = ("changes", "count", "highest", "is_loaded", "location", "lowest", "rows", "size", "twin")
 
     def __init__(self) -> None:
         self.rows = bytearray()
         self.is_loaded = True
-        self.is_changed = True
+        self.changes = _FEW_CHANGES
+        """The approximate number of changes that have not been written to disk."""
         self.count = 0
         self.location = 0
         self.twin = 0
@@ -90,6 +103,8 @@ class MessageIndex:
         page = self._pages.get(seq // ROWS)
         if page is None:
             return False
+        if page.count == ROWS:
+            return True
         at = seq % ROWS * _ROW_SIZE
         rows = self._rows(seq // ROWS, page)
         return at < len(rows) and _chain_at(rows, at) != 0
@@ -101,9 +116,10 @@ class MessageIndex:
             return None
         at = seq % ROWS * _ROW_SIZE
         rows = self._rows(seq // ROWS, page)
-        if at >= len(rows) or _chain_at(rows, at) == 0:
+        if at >= len(rows):
             return None
-        return IndexRow(_ROW.unpack_from(rows, at))
+        row = IndexRow(_unpack_row(rows, at))
+        return row if row.chain else None
 
     def add_all(self, messages: list[StoredMessage], chains: list[int]) -> None:
         """Add index rows for ``messages``, whose sequences must be higher than all indexed sequences.
@@ -120,7 +136,7 @@ class MessageIndex:
             at = seq % ROWS * _ROW_SIZE
             if at > len(rows):
                 rows.extend(bytes(at - len(rows)))
-            rows += _ROW.pack(
+            rows += _pack_row(
                 chain, message.header_size, message.size, message.ts, location, message.older_seq, message.newer_seq
             )
             page.count += 1
@@ -137,7 +153,7 @@ class MessageIndex:
         if page is None:
             page = self._pages[number] = _Page()
             self._keep(number, page)
-        page.is_changed = True
+        page.changes += _FEW_CHANGES
         return page
 
     def remove(self, seq: Seq) -> None:
@@ -148,7 +164,7 @@ class MessageIndex:
         self.count -= 1
         if page.count:
             _CHAIN.pack_into(self._rows(number, page), seq % ROWS * _ROW_SIZE, 0)
-            page.is_changed = True
+            page.changes += 1
             return
         del self._pages[number]
         self._loaded.pop(number, None)
@@ -168,7 +184,7 @@ class MessageIndex:
     def _write(self, seq: Seq, field: int, value: int) -> None:
         page = self._pages[seq // ROWS]
         _LINK.pack_into(self._rows(seq // ROWS, page), seq % ROWS * _ROW_SIZE + field, value)
-        page.is_changed = True
+        page.changes += 1
 
     def next_from(self, seq: Seq) -> Seq:
         """Return the first sequence at or after ``seq`` that has a row, or 0."""
@@ -176,6 +192,8 @@ class MessageIndex:
             number = seq // ROWS
             page = self._pages.get(number)
             if page is not None:
+                if page.count == ROWS:
+                    return seq
                 rows = self._rows(number, page)
                 for at in range(seq % ROWS * _ROW_SIZE, len(rows), _ROW_SIZE):
                     if _chain_at(rows, at):
@@ -264,6 +282,11 @@ class MessageIndex:
         chains = _chains_in(rows, 0)
         return [number * ROWS + at for at, each in enumerate(locations) if each >> shift == segment and chains[at]]
 
+    def located(self, number: int, start: int, end: int) -> list[Seq]:
+        """Return the sequences of the messages in index page ``number`` whose locations are in ``[start, end)``."""
+        rows = enumerate(_ROW.iter_unpack(self._rows(number, self._pages[number])), number * ROWS)
+        return [seq for seq, values in rows if start <= values[4] < end and values[0]]
+
     def all(self) -> Iterator[tuple[Seq, IndexRow]]:
         """Yield all index rows with their sequences. The caller may update rows with ``link`` while iterating."""
         for number, page in list(self._pages.items()):
@@ -299,12 +322,12 @@ class MessageIndex:
         marked for rewriting.
         """
         for number, page in self._pages.items():
-            if segment in (page.location >> SEGMENT_SHIFT, page.twin >> SEGMENT_SHIFT) and not page.is_changed:
+            if segment in (page.location >> SEGMENT_SHIFT, page.twin >> SEGMENT_SHIFT) and not page.changes:
                 if most == 0:
                     return False
                 most -= 1
                 self._rows(number, page)
-                page.is_changed = True
+                page.changes += _FEW_CHANGES
         for page in self._pages.values():
             if page.lowest == segment:
                 page.lowest = min(segment + 1, page.highest)
@@ -314,7 +337,7 @@ class MessageIndex:
 
     def _rows(self, number: int, page: _Page) -> bytearray:
         if not page.is_loaded:
-            page.rows = bytearray(self._read(page))
+            page.rows = decode_page(self._read(page), _ROW_SIZE)
             page.is_loaded = True
             self._keep(number, page)
         return page.rows
@@ -328,29 +351,38 @@ class MessageIndex:
 
     def _save(self, page: _Page) -> None:
         """Write a page if it has changed, and free the memory of its rows."""
-        if page.is_changed:
-            self._put([page])
+        if page.changes >= _FEW_CHANGES:
+            oldest = islice(self._loaded.values(), _LOADED_MAX // _EVICTED_SHARE)
+            self._put([page, *[each for each in oldest if each.changes >= _FEW_CHANGES]])
+        elif page.changes:
+            self._put([page], deflate=False)
         page.is_loaded = False
         page.rows = bytearray()
 
-    def _put(self, pages: list[_Page]) -> None:
+    def _put(self, pages: list[_Page], *, deflate: bool = True) -> None:
         """Write two copies of each index page to disk.
 
         The first copies of all pages are written before the second copies, so that one damaged disk region is unlikely
         to destroy both copies of a page.
         """
-        for page in pages:
+        large = [deflate and len(page.rows) >= _DEFLATED_MIN * _ROW_SIZE for page in pages]
+        encoded = [encode_page(bytes(page.rows), _ROW_SIZE, deflate=large[at]) for at, page in enumerate(pages)]
+        sizes = [len(data) for data in encoded]
+        for at, page in enumerate(pages):
             self._release(page)
-            page.size, page.location = len(page.rows), self._body_store.put(bytes(page.rows))
-        for page in pages:
-            page.twin, page.is_changed = self._body_store.put(bytes(page.rows)), False
+            page.size, page.location = sizes[at], self._body_store.put(encoded[at])
+        if any(large) and sum(sizes) - max(sizes) < _APART:
+            padding = REDUNDANT + bytes(_APART - sum(sizes) + max(sizes))
+            self._body_store.release(self._body_store.put(padding), len(padding))
+        for at, page in enumerate(pages):
+            page.twin, page.changes = self._body_store.put(encoded[at]), 0
 
     def _read(self, page: _Page) -> bytes:
         try:
             return self._body_store.read(page.location)
         except LostBodyError:
             # The first copy of the index page is unreadable, so rewrite the page later to restore two copies.
-            page.is_changed = True
+            page.changes += _FEW_CHANGES
             return self._body_store.read(page.twin)
 
     def _release(self, page: _Page) -> None:
@@ -363,7 +395,7 @@ class MessageIndex:
 
         Return whether any index pages were written.
         """
-        changed = [page for page in self._loaded.values() if page.is_changed]
+        changed = [page for page in self._loaded.values() if page.changes]
         if len(changed) <= most:
             return False
         self._put(changed[:most])
@@ -371,7 +403,7 @@ class MessageIndex:
 
     def write(self, writer: Writer) -> None:
         """Write the modified index pages to disk, and append the location of every index page to ``writer``."""
-        self._put([page for page in self._loaded.values() if page.is_changed])
+        self._put([page for page in self._loaded.values() if page.changes])
         writer.u64(self.end)
         pages = list(self._pages.values())
         writer.u64(len(pages))
@@ -391,7 +423,7 @@ class MessageIndex:
         for values in zip(*columns, strict=True) if columns else [reader.u64s() for _ in range(count)]:
             page = _Page()
             number, page.count, page.location, page.twin, page.size, page.lowest, page.highest = values
-            page.is_loaded = page.is_changed = False
+            page.is_loaded, page.changes = False, 0
             self._pages[number] = page
             self.count += page.count
 

@@ -50,7 +50,10 @@ def spill_to_disk(store: MessageStore, keep: int = 0) -> None:
             assert chain is not None
         numbers.append(chain.number)
     pages.add_all(leaving, numbers)
-    store.cached, store.newest = dict(islice(cached.items(), len(leaving), None)), None
+    kept = cached.copy() if keep else {}  # A caller may still be iterating over the old dict.
+    for message in leaving if keep else ():
+        del kept[message.seq]
+    store.cached, store.newest = kept, None
 
 
 def _store_bodies(body_store: BodyStore, messages: list[StoredMessage]) -> None:

@@ -14,7 +14,7 @@ from refjs.errors.table import ApiError
 from refjs.storage.codec import Reader, Writer
 from refjs.stream.conditions import Conditions
 from refjs.stream.cron import Cron, Offset, parse_cron, utc
-from refjs.stream.entries import Fire, Publish
+from refjs.stream.entries import Fire, Publish, made_from
 from refjs.stream.expiry import INVALID, NO_TTL, parse_ttl
 from refjs.stream.store import MessageStore
 from refjs.subject.grammar import is_publishable, is_valid_config_subject, is_valid_literal, matches
@@ -196,7 +196,7 @@ def rolled_up(entry: Publish, conditions: Conditions) -> Publish:
     if not has(block, _ROLLS_UP):
         conditions.rollup = b"sub"
     block = with_headers(block, [(_ROLLS_UP, b"sub")])
-    return Publish(entry.subject, len(block), block + entry.body[entry.header_size :], entry.timestamp)
+    return made_from(entry, len(block), block + entry.body[entry.header_size :])
 
 
 def ended_by(block: bytes) -> Subject:

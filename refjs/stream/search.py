@@ -79,6 +79,9 @@ def last_matching(store: MessageStore, pattern: Subject) -> StoredMessage | None
     """Return the newest message whose subject matches ``pattern`` (STR-MGET-004)."""
     if pattern == b">":
         return store.get(store.last_seq)
+    literal = store.subjects.get(pattern)
+    if literal is not None and not has_wildcards(pattern):
+        return literal.newest
     newest = 0
     for _, chain in store.subjects.items_matching(pattern):
         newest = max(newest, chain.newest_seq)

@@ -198,6 +198,13 @@ class Stream:
             return None
         return find_limit_error(self.config, self.store, entry, rolls_up=rolls_up, in_batch=in_batch)
 
+    def takes_all(self, count: int, size: int) -> bool:
+        """Return whether the stream is certain to accept ``count`` plain messages of ``size`` bytes in total."""
+        config = self.config
+        if self.takes_any or _checks_each(config) or config.discard_new_per_subject:
+            return self.takes_any
+        return not (0 < config.max_msgs < len(self.store) + count or 0 < config.max_bytes < self.store.bytes + size)
+
     def _last_seq_of(self, pattern: Subject) -> Seq:
         chain = self.store.subjects.get(pattern)
         if chain is not None:
@@ -627,8 +634,12 @@ class Stream:
 
 def _takes_any(config: StreamConfig) -> bool:
     """Return whether a stream with ``config`` accepts every message that has no headers."""
-    is_bound = config.sealed or config.allow_msg_counter or config.max_msg_size >= 0
-    return not is_bound and config.discard is not Discard.NEW
+    return not _checks_each(config) and config.discard is not Discard.NEW
+
+
+def _checks_each(config: StreamConfig) -> bool:
+    """Return whether a stream with ``config`` can reject a message without headers even if it has room."""
+    return config.sealed or config.allow_msg_counter or config.max_msg_size >= 0
 
 
 def _conditions_of(entry: Publish) -> Conditions | None:

@@ -24,6 +24,8 @@ class Capability(Enum):
     """The frames with which servers pause their clients while a leader steps down (``cluster.handover``)."""
     ACCOUNT_STATE = "account-state"
     """The frame with which servers share account JWTs and usage (``cluster.accounts``)."""
+    RESET_TO_LATEST = "reset-to-latest"
+    """The log entry that resets a ``last_per_subject`` consumer (``consumer.entries.Reset.to_latest``)."""
 
 
 Capabilities: TypeAlias = frozenset[Capability]

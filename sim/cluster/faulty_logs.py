@@ -37,7 +37,7 @@ def prepare(disk: SimDisk, group: str, peers: Peers, profile: Profile) -> None:
 
 def _forget_snapshot(wal: Wal, data: bytes, peers: Peers) -> None:
     """Rewrite the log as an empty snapshot followed by the entries that are still readable."""
-    entries = _entries(_readable(data, 0))
+    entries = _entries(_readable(data, 0, wal.salt_in(data)))
     if not entries:
         wal.reset(1, b"", [])
         return
@@ -51,7 +51,7 @@ def _skip_unreadable(wal: Wal, recovery: Recovery, data: bytes) -> None:
     """Rewrite the log with no-op entries in place of the unreadable entries."""
     assert recovery.damage is not None
     found = {recovery.first_index + at: record for at, record in enumerate(recovery.records)}
-    entries = _entries(found | _readable(data, recovery.damage.at))
+    entries = _entries(found | _readable(data, recovery.damage.at, wal.salt))
     if entries:
         wal.reset(recovery.first_index, recovery.checkpoint, _without_holes(entries, recovery.first_index))
 
@@ -67,12 +67,12 @@ def _without_holes(entries: dict[int, Entry], first: int) -> list[bytes]:
     return records
 
 
-def _readable(data: bytes, begin: int) -> dict[int, bytes]:
+def _readable(data: bytes, begin: int, salt: int) -> dict[int, bytes]:
     """Return all intact records at or after byte offset ``begin``, keyed by record number."""
     found: dict[int, bytes] = {}
     at, solid = begin, written_size(data)
     while at + OVERHEAD <= solid:
-        record = look(data, at, solid)
+        record = look(data, at, solid, salt)
         if record.size >= 0 and not record.problem:
             found[record.number] = data[at + FRAME_SIZE : at + FRAME_SIZE + record.size]
             at += record.size + OVERHEAD

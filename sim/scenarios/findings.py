@@ -261,7 +261,7 @@ FINDINGS: Final = (
         streams=(AddStream(0), AddStream(17_000, "BILLS")),
         heal_ms=22_000,
         servers=5,
-        seed=23,
+        seed=35,
         compact_every=2,
         known_bug=KnownBug.FORGET_SNAPSHOTS,
     ),

@@ -9,15 +9,13 @@ from typing import Final, TypeAlias
 from sim.checkers.availability import L6
 from sim.checkers.catalogue import PROPERTY_IDS, check_history
 from sim.checkers.evidence import Bounds, Evidence, collect
-from sim.checkers.lost_messages import ELSEWHERE
 from sim.checkers.stale_reads import P15
 from sim.checkers.verdict import CheckResult, Finding, Kind, Verdict, conclude, violation
 from sim.clients.administrator import FLOOR_EVERY_NS
 from sim.clients.puller import LATE_NS
-from sim.faults import MisdirectedWrites
 from sim.histories.history import History
 from sim.histories.records import AppRan, Began, Ended, Failed
-from sim.plans.plan import Plan, plan_of
+from sim.plans.plan import plan_of
 from sim.scenarios.survivable_faults import survivable
 from sim.world.setup import Setup
 
@@ -110,10 +108,10 @@ def _check_with_plan(history: History, properties: Iterable[str]) -> CheckResult
     if plan is None:
         return result
     cover = survivable(plan, plan.setup or Setup())
-    if cover.survivable or not any(_is_a_loss(verdict, plan) for verdict in result.verdicts):
+    if cover.survivable or not any(not verdict.ok and verdict.property_id in LOSSES for verdict in result.verdicts):
         return result
     why = "; ".join(cover.reasons)
-    return CheckResult(tuple(_excused(verdict, why, plan) for verdict in result.verdicts))
+    return CheckResult(tuple(_excused(verdict, why) for verdict in result.verdicts))
 
 
 def _bounds(history: History) -> Bounds:
@@ -137,21 +135,7 @@ def _bounds(history: History) -> Bounds:
     return bounds
 
 
-def _is_a_loss(verdict: Verdict, plan: Plan) -> bool:
-    return not verdict.ok and (verdict.property_id in LOSSES or _is_misdirected(verdict, plan))
-
-
-def _is_misdirected(verdict: Verdict, plan: Plan) -> bool:
-    """Return whether a violation is explained by misdirected writes on a standalone server.
-
-    A misdirected write can put one stream's messages into another stream without the server noticing.
-    """
-    is_alone = (plan.setup or Setup()).servers == 1
-    strays = is_alone and any(isinstance(fault, MisdirectedWrites) for fault in plan.faults)
-    return strays and verdict.property_id == "P4" and all(ELSEWHERE in finding for finding in verdict.findings)
-
-
-def _excused(verdict: Verdict, why: str, plan: Plan) -> Verdict:
-    if verdict.ok or (verdict.property_id not in FOLLOWS and not _is_misdirected(verdict, plan)):
+def _excused(verdict: Verdict, why: str) -> Verdict:
+    if verdict.ok or verdict.property_id not in FOLLOWS:
         return verdict
     return replace(verdict, kind=Kind.ALLOWED_LOSS, note=why)

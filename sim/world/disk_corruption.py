@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from enum import StrEnum, unique
 from typing import Final, Protocol, assert_never, final
 
+from refjs.storage.store_format import MARKERS
 from refjs.types.rng import Rng
 from sim.world.disk import VOTES
 
@@ -24,7 +25,7 @@ _META: Final = "_meta_/"
 _BODIES: Final = "/shelf/"
 _KEY: Final = re.compile(r"~\w+")
 """Matches the part of a file name that identifies the file's encryption key."""
-_STANDALONE_META: Final = "meta.log"
+_STANDALONE_META: Final = "meta.d/log"
 _STANDALONE_STREAMS: Final = "streams/"
 
 
@@ -156,7 +157,7 @@ def _belongs(name: str, kind: FileClass) -> bool:
         case FileClass.META:
             return name in {f"{_META}log", _STANDALONE_META}
         case FileClass.STREAMS:
-            in_group = name.endswith(_LOG) and not name.startswith(_META)
+            in_group = name.endswith(_LOG) and not name.startswith((_META, _STANDALONE_META, MARKERS))
             return in_group or _BODIES in name or name.startswith(_STANDALONE_STREAMS)
         case _:
             assert_never(kind)

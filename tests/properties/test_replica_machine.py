@@ -246,7 +246,9 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
         """Let a consumer begin anew, from where it stands or from any sequence up to the next."""
         if name in self.consumers:
             seq = by % (self.model.stream.last_seq + 2)
-            self.apply_to(name, Reset(seq, self.model.now))
+            skips = self.consumers[name].config.deliver_policy == "last_per_subject"
+            to_latest = skips and self.model.stream.config.max_msgs_per_subject != 1
+            self.apply_to(name, Reset(seq, self.model.now, to_latest=to_latest))
             self.model.reset_consumer(name, seq)
             self.watched[name] = Watch(self.consumers[name])
 
@@ -368,7 +370,12 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
         before = {name: set(consumer.exhausted) for name, consumer in self.consumers.items()}
         self.model.fire_timers()
         for name, consumer in self.consumers.items():
-            assert self.apply_to(name, AdvanceTime(now)).exhausted == sorted(consumer.exhausted - before[name])
+            applied = self.apply_to(name, AdvanceTime(now))
+            # As a leader does, give up on each message whose last allowed delivery has timed out (CON-ACK-013).
+            later = [
+                seq for each in applied.at_limit for seq in self.apply_to(name, ExhaustDeliveries(each, now)).exhausted
+            ]
+            assert sorted([*applied.exhausted, *later]) == sorted(consumer.exhausted - before[name])
 
     @rule(which=st.booleans())
     def restore(self, *, which: bool) -> None:

@@ -77,8 +77,8 @@ def api(ask: Ask, endpoint: str, body: Json = None) -> Json:
     return json.loads(answer.payload)
 
 
-def fill(ask: Ask, replicas: int, storage: str = "file") -> None:
-    """Store a little of everything that has a place of its own in a store."""
+def fill(ask: Ask, replicas: int, storage: str = "file", *, sweeps: bool = True) -> None:
+    """Store a little of everything that has a place of its own in a store. ``sweeps`` makes the sample much larger."""
     kept_as: Json = {"num_replicas": replicas, "storage": storage}
     streams: dict[str, Json] = {
         "ORDERS": {"subjects": ["orders.>"], "duplicate_window": 3600 * SECOND, "metadata": {"team": "shop"}},
@@ -105,7 +105,24 @@ def fill(ask: Ask, replicas: int, storage: str = "file") -> None:
             ask(job.reply.decode(), b"+ACK", b"")
     api(ask, "STREAM.MSG.DELETE.ORDERS", {"seq": 7})
     api(ask, "STREAM.PURGE.ORDERS", {"filter": "orders.2", "keep": 5})
-    sweep(ask, kept_as)
+    if sweeps:
+        sweep(ask, kept_as)
+    if storage == "file":
+        compress(ask, kept_as)
+
+
+def compress(ask: Ask, kept_as: Json) -> None:
+    """Store compressed segments, a large checkpoint, a deflated index page, and a reset with ``to_latest``."""
+    config: Json = {"name": "PACKED", "subjects": ["packed.*"], "compression": "s2", **kept_as}
+    config["metadata"] = {"padding": "." * 33_000}
+    assert "error" not in api(ask, "STREAM.CREATE.PACKED", config)
+    for number in range(300):
+        ask(f"packed.{number % 2}", b"%100d" % number, b"")
+    api(ask, "STREAM.MSG.DELETE.PACKED", {"seq": 300})  # A secure delete completes the segment.
+    consumer = {"durable_name": "latest", "deliver_policy": "last_per_subject", "filter_subject": "packed.*"}
+    assert "error" not in api(ask, "CONSUMER.CREATE.PACKED.latest", {"stream_name": "PACKED", "config": consumer})
+    ask("packed.0", b"newest", b"")
+    assert api(ask, "CONSUMER.RESET.PACKED.latest")["num_pending"] == len(["packed.0", "packed.1"])
 
 
 def sweep(ask: Ask, kept_as: Json) -> None:
@@ -182,12 +199,12 @@ def write(folder: Path) -> None:
         if kind.startswith("alone"):
             disks = {"n1": MemoryDisk()}
             ask = lone(disks["n1"], kind)
-            fill(ask, 1)
+            fill(ask, 1, sweeps=kind == "alone")
             said = told(ask)
         else:
             net = cluster(keys=keys_of(kind), compact_entries=25, retain_entries=5, in_parts=True)
             ask = joined(net)
-            fill(ask, 3, "memory" if kind.endswith("in-memory") else "file")
+            fill(ask, 3, "memory" if kind.endswith("in-memory") else "file", sweeps=False)
             said = told(ask)
             net.run(5 * SECOND)
             disks = net.disks

@@ -2,6 +2,7 @@
 
 ``version_1`` was written by commit 786e1ac, with the program in ``samples``; ``version_2`` has removals in parts, too,
 ``version_3`` an index in columns, and ``version_4`` messages of streams in memory beside the logs of their groups.
+``version_5`` has salted checksums, Raft log files as segments, compact index pages and compressed segments.
 A version that stores something in another way adds a folder, and a line to docs/durability.md; the older folders stay.
 """
 
@@ -14,6 +15,7 @@ from typing import Final
 
 import pytest
 
+from refjs.storage.store_format import FORMAT
 from refjs.testing.virtual import EPOCH
 from refjs.types.profile import DEFAULT
 from refjs.types.units import SECOND
@@ -69,3 +71,4 @@ def test_there_are_samples() -> None:
     """Every kind of store has a sample of the first version."""
     assert [folder.name for folder in VERSIONS][:1] == ["version_1"]
     assert {path.name for path in VERSIONS[0].iterdir()} == set(KINDS)
+    assert VERSIONS[-1].name == f"version_{FORMAT}"

@@ -69,8 +69,12 @@ class MixedCluster:
 
     def start(self, name: str, package_root: Path | None) -> None:
         """Start a stopped server on its old store and ports. None stands for the version under test."""
+        self.replace(name, package_root).start()
+
+    def replace(self, name: str, package_root: Path | None) -> RefjsServer:
+        """Replace the version of a stopped server, and return the new server without starting it."""
         self.servers[name] = self._server(name, package_root)
-        self.servers[name].start()
+        return self.servers[name]
 
     @property
     def log(self) -> str:

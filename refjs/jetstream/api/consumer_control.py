@@ -19,6 +19,7 @@ from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.replica.entries import ForConsumer
 from refjs.replica.outcomes import GroupOutcome
 from refjs.stream.search import seq_at
+from refjs.types.capability import Capability
 from refjs.types.config import DeliverPolicy
 from refjs.types.units import Seq
 
@@ -70,7 +71,15 @@ class ConsumerControl:
             block = stream_identity.block(stream.assignment) if stream_identity.asked(request.block) else b""
             request.answer(answers.consumer_reset(host.info(), begin, self._engine.profile), block)
 
-        stream.propose(ForConsumer(host.name, Reset(seq, stream.timestamp())), answer)
+        stream.propose(ForConsumer(host.name, self._reset_entry(stream, host, seq)), answer)
+
+    def _reset_entry(self, stream: StreamHost, host: ConsumerHost, seq: Seq) -> Reset:
+        """Return the entry for a reset. A reset skips older values only after every replica is upgraded."""
+        has_history = stream.replica.stream.config.max_msgs_per_subject != 1
+        skips = has_history and host.consumer.config.deliver_policy is DeliverPolicy.LAST_PER_SUBJECT
+        if skips and self._engine.cluster_view.all_understand(Capability.RESET_TO_LATEST, stream.assignment.group):
+            return Reset(seq, stream.timestamp(), to_latest=True)
+        return Reset(seq, stream.timestamp())
 
 
 def _refusal(stream: StreamHost, host: ConsumerHost, seq: Seq) -> ApiError | None:

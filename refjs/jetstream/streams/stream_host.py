@@ -45,12 +45,14 @@ from refjs.replica.entries import (
     RemoveUnneeded,
     RestorePart,
 )
+from refjs.replica.locations import row_ends
 from refjs.replica.metadata_entries import AssignStream
 from refjs.replica.outcomes import BatchStored, ConsumerMade, GroupOutcome, PublishOutcomes, replaces_others
 from refjs.storage.body_store import LostBodyError
 from refjs.storage.disk import DiskError
 from refjs.storage.log import Log
 from refjs.stream import copying, counter, paging
+from refjs.stream.conditions import only_id
 from refjs.stream.copied import Copied, PassOver
 from refjs.stream.entries import (
     Configure,
@@ -119,7 +121,7 @@ class StreamHost(SweptStream):
         self._listening_to = config
         self._mapping = map_subjects(engine, account, config)
         self._acks = PubAcks(engine, account, config.name)
-        self._buffer = PublishBuffer(engine.router, self._propose_messages)
+        self._buffer = PublishBuffer(engine.router, self._propose_messages, self._row_ends)
         self._answers: dict[int, Answer] = {}
         self.pending_changes = PendingChanges()
         self._batches = AtomicBatches(engine, config.name, self.advisories, self._commit_batch, self._acks.post)
@@ -293,7 +295,7 @@ class StreamHost(SweptStream):
             or router.trace is not None
             or reply.endswith(fast_batches.SUFFIX)
         )
-        if not (is_plain and self.log.takes_rows()):
+        if not is_plain:
             if router.deferred is not None:
                 router.propose_deferred()
             self._receive_unbatched(message, is_due=is_due)
@@ -301,6 +303,12 @@ class StreamHost(SweptStream):
             subject = self.stored_as(message.subject)
             self._buffer.add(Publish(subject, 0, message.body, self.timestamp()), reply)
         return True
+
+    def _row_ends(self, messages: list[Publish]) -> list[int]:
+        size = sum([stored_size(StorageKind.FILE, each.subject, 0, each.body) for each in messages])
+        if not self.log.takes_row(len(messages), size):
+            return list(range(1, len(messages) + 1))
+        return row_ends(messages) if self.log.limits_rows() else [len(messages)]
 
     def _propose_messages(self, entry: Publish | Publishes, publishers: list[Subject]) -> bool:
         """Propose published messages to the log, and return False if this replica is not the leader."""
@@ -316,8 +324,9 @@ class StreamHost(SweptStream):
 
     def _receive_unbatched(self, published: Message, *, is_due: bool) -> None:
         """Store a message that needs individual handling, checking the storage limits first if ``is_due`` is true."""
-        if published.header_size:
-            block = published.headers()
+        block = published.headers()
+        needs_care = len(block) > 0 and (only_id(block) is None or self.engine.router.trace is not None)
+        if needs_care:
             kept = as_stored(self._scheduler.with_known_zone(block), is_traced=self.engine.router.trace is not None)
             published = published if kept == block else published.with_headers(kept)
         subject, reply = self.stored_as(published.subject), published.reply
@@ -335,11 +344,7 @@ class StreamHost(SweptStream):
                 self._acks.refuse(reply, refused)
         elif reply.endswith(fast_batches.SUFFIX) and self.engine.profile.fast_batches:
             self._fast_batches.receive(config, message, reply)
-        elif (
-            published.header_size
-            and headers.has(published.headers(), atomic_batches.ID)
-            and self.engine.profile.atomic_batches
-        ):
+        elif needs_care and headers.has(published.headers(), atomic_batches.ID) and self.engine.profile.atomic_batches:
             self._batches.receive(config, message, b"" if config.no_ack else reply)
         else:
             self._propose_messages(message, [reply])
@@ -679,7 +684,9 @@ _Propose: TypeAlias = "Callable[[Publish | Publishes, list[Subject]], bool]"
 class PublishBuffer:
     """The messages that a stream received in the current event loop turn and has not proposed to its log yet."""
 
-    def __init__(self, router: Router, propose: _Propose) -> None:
+    def __init__(self, router: Router, propose: _Propose, row_ends: Callable[[list[Publish]], list[int]]) -> None:
+        """``row_ends`` splits the buffered messages into log entries, and returns the end position of each entry."""
+        self._row_ends = row_ends
         self._router = router
         self._propose = propose
         self._messages: list[Publish] = []
@@ -700,8 +707,14 @@ class PublishBuffer:
     def _release(self) -> None:
         messages, publishers = self._messages, self._publishers
         self.forget()
-        if messages:
-            self._propose(messages[0] if len(messages) == 1 else Publishes(messages), publishers)
+        if len(messages) == 1:
+            self._propose(messages[0], publishers)
+        elif messages:
+            begin = 0
+            for end in self._row_ends(messages):
+                row = messages[begin:end]
+                self._propose(row[0] if len(row) == 1 else Publishes(row), publishers[begin:end])
+                begin = end
 
 
 @final

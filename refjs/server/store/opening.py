@@ -12,6 +12,7 @@ from refjs.server.options import ServerOptions
 from refjs.server.store.foreign import check_foreign
 from refjs.storage.cipher import Keyring
 from refjs.storage.disk import DiskError
+from refjs.storage.store_format import has_standalone_meta
 from refjs.types.log_line import Level
 
 
@@ -37,8 +38,7 @@ def open_store(options: ServerOptions, keys: Keyring, server_name: str, log: Log
 
 def _lacks_metadata(disk: FileDisk) -> bool:
     """Return whether the store has standalone streams but no standalone metadata log, under any key."""
-    has_metadata = any(name.startswith(("meta.", "meta~")) and name.endswith(".log") for name in disk.list("meta"))
-    return not has_metadata and (disk.root / "streams").is_dir()
+    return not has_standalone_meta(disk) and (disk.root / "streams").is_dir()
 
 
 def _rebuild(disk: FileDisk, options: ServerOptions, keys: Keyring, server_name: str, log: Log) -> None:

@@ -1,8 +1,8 @@
 """Rebuilds the missing metadata log of a standalone server from the logs of its streams (CFG-JS-011).
 
 If accounts are configured, nats-server deletes every file that lies directly in its store directory, and the metadata
-log is such a file. The streams are in subdirectories and survive. Each stream's log records its configuration, and the
-name of its directory begins with its account.
+log of store formats 1 to 4 is such a file. The streams are in subdirectories and survive. Each stream's log records its
+configuration, and the name of its directory begins with its account.
 """
 
 from __future__ import annotations
@@ -19,8 +19,8 @@ from refjs.storage.body_store import LostBodyError
 from refjs.storage.cipher import Keyring, WrongKey
 from refjs.storage.codec import CorruptData
 from refjs.storage.disk import Disk, DiskError
-from refjs.storage.encrypted_log import EncryptedFile
 from refjs.storage.segments import Segments
+from refjs.storage.store_format import standalone_meta
 from refjs.storage.write_ahead_log import Wal
 from refjs.types.plain import decode_stream_config, encode_config
 from refjs.types.profile import DEFAULT
@@ -56,7 +56,7 @@ def rebuild_metadata(disk: Disk, keys: Keyring, accounts: Iterable[str], server_
                 "backup, or move that directory out of the store; no file was changed"
             ) from error
     if found:
-        file, cipher = EncryptedFile(disk, keys, "meta", stem="meta", suffix=".log").open_with_current_key()
+        file, cipher = standalone_meta(disk, keys)
         oldest_first = sorted(found.values(), key=lambda each: each.timestamp)
         Wal(disk, file, cipher).reset(1, b"", [MetadataCodec().encode(each) for each in oldest_first])
     return len(found)

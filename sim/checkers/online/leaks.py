@@ -22,6 +22,7 @@ from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.replica import stream_log
 from refjs.replica.replica import Replica
 from refjs.replica.stream_bodies import StreamBodies
+from refjs.storage.compressed_disk import SUFFIX
 from refjs.storage.memory import MemoryDisk
 from refjs.storage.segments import Segments
 from sim.histories.history import History
@@ -36,6 +37,8 @@ to be worth compacting.
 """
 _SPARE: Final = 8
 """The number of extra segment files allowed, to hold two copies of the saved state and garbage not yet counted."""
+_CHECKPOINTS: Final = 3
+"""The number of checkpoint files allowed: the two newest, and one that a crash has left behind."""
 _STATE: Final = 2_048
 """The approximate size in bytes of the saved state at the start of a segment file, which matters in small files."""
 _STATES: Final = (StreamHost, Replica, ConsumerHost, Consumer)
@@ -93,7 +96,11 @@ def _wasted(disk: SimDisk, host: StreamHost) -> Iterator[str]:
         kept, needed = believed.get(number, 0), used.get(number, 0)
         if kept != needed:
             yield f"{kept} bytes of {segments.name(number)}, of which {needed} are in use"
-    files = disk.files(segments.name(0).rpartition("/")[0] + "/")
+    stored = disk.files(segments.name(0).rpartition("/")[0] + "/")
+    files = {name.removesuffix(SUFFIX): data for name, data in stored.items()}
+    checkpoints = [name for name in files if name.rpartition("/")[2].startswith(group_bodies.CHECKPOINTS)]
+    for name in sorted(checkpoints, key=lambda name: int(name.rpartition(".")[2]))[-_CHECKPOINTS:]:
+        del files[name]
     for name in sorted(files.keys() - {segments.name(number) for number in (*believed, segments.number)})[:1]:
         yield f"the file {name}, although it needs none of the data in it"
     sizes, in_use = [len(data) for data in files.values()], sum(used.values()) + _STATE * len(used)

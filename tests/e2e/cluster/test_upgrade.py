@@ -19,8 +19,11 @@ from nats.errors import Error
 from nats.js.errors import Error as JetStreamError
 
 from refjs.jetstream.streams.incremental import FEW
+from refjs.testing.cluster import free_ports
 from refjs.testing.peer import RefjsServer, ServerProcess
 from refjs.types.profile import DEFAULT
+from tests.stores import samples
+from tests.stores.samples import unpacked
 from tests.support.cluster_load import STREAM, TIMEOUT, Publisher, connect, create_stream, read_all, until
 from tests.support.released_refjs import MixedCluster, check_out
 
@@ -205,13 +208,35 @@ def test_a_cluster_of_0_2_0_is_upgraded_under_load(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_an_upgrade_is_rolled_back_under_load(tmp_path: Path) -> None:
-    """Version 0.2.0 opens the store of an upgraded server, and catches up from the snapshot of an upgraded leader."""
-    old = check_out("0.2.0", tmp_path / "old")
-    with MixedCluster(tmp_path, old) as cluster:
-        steps = [(name, package) for package in (None, old) for name in cluster.names]
-        asyncio.run(_replace_each(cluster, steps, "file", "memory"))
-        assert _releases(cluster) == ["2.15.3"] * 3
+def test_memory_streams_of_0_2_0_are_upgraded_under_load(tmp_path: Path) -> None:
+    """Replicated memory streams, which also keep their messages on disk, survive a rolling upgrade."""
+    with MixedCluster(tmp_path, check_out("0.2.0", tmp_path / "old")) as cluster:
+        asyncio.run(_replace_each(cluster, [(name, None) for name in cluster.names], "memory"))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("version", ["0.1.0", "0.2.0"])
+@pytest.mark.parametrize("kind", ["alone", "cluster"])
+def test_a_released_version_leaves_a_store_of_format_5_unchanged(tmp_path: Path, version: str, kind: str) -> None:
+    """An attempt to roll back fails at startup, and does not treat the newer logs as damaged."""
+    sample, store = unpacked(Path(samples.__file__).parent / "version_5" / kind / "n1.zip"), tmp_path / "jetstream"
+    for name in sample.list(""):
+        (store / name).parent.mkdir(parents=True, exist_ok=True)
+        (store / name).write_bytes(sample.read(name))
+    route = f"nats://127.0.0.1:{free_ports(1)[0]}"
+    flags = ["--server_name", "n1", "--cluster_name", "test", "--cluster", route, "--routes", route]
+    old = check_out(version, tmp_path / "old")
+    server = RefjsServer(*(flags if kind == "cluster" else []), store_dir=tmp_path, package_root=old)
+    try:
+        server.launch()
+        assert server.wait() == 1, server.log
+        assert "Traceback" not in server.log
+    finally:
+        server.close()
+    files = {path.relative_to(store).as_posix(): path for path in store.rglob("[!.]*") if path.is_file()}
+    assert {name: path.read_bytes() for name, path in files.items()} == {
+        name: sample.read(name) for name in sample.list("")
+    }
 
 
 async def _arrives(source: Client, target: Client, subject: str, headers: dict[str, str] | None = None) -> None:

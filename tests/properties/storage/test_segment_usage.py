@@ -121,11 +121,7 @@ class FilesAreInUse(RuleBasedStateMachine):
         usage, files = self.usage, self.files
         assert [number for number in range(self.newest + 9) if number in usage] == sorted(files)
         assert usage.in_use() == [(n, file.size) for n, file in files.items() if file.size and file.pieces]
-        assert (usage.dead(), usage.has_dead(), usage.has_unused()) == (
-            self.gone,
-            bool(self.gone),
-            bool(self.unused()),
-        )
+        assert (usage.dead(), usage.has_dead()) == (self.gone, bool(self.gone))
         sparse = [
             n for n, file in files.items() if file.pieces and not file.is_kept and 2 * sum(file.pieces) < file.size
         ]

@@ -101,6 +101,20 @@ def test_a_changed_key_encrypts_anew(before: Keyring, after: Keyring, then: Keyr
     assert restarted(net, then) == (MESSAGES, MESSAGES)
 
 
+@pytest.mark.req("CFG-JS-005", "STR-MDEL-001")
+@pytest.mark.parametrize("before", [NoKeys(), keys("old")], ids=["a first key", "another key"])
+def test_an_erased_message_does_not_prevent_a_change_of_the_key(before: Keyring) -> None:
+    """The checkpoint that is re-encrypted must not refer to a message whose record has been overwritten."""
+    net = filled(before, 20)
+    client = net.connect("n1", "a")
+    for stream in ("S1", "S3"):
+        assert client.api(f"STREAM.MSG.DELETE.{stream}", {"seq": 2})["success"]
+    net.run(SECOND)
+    assert restarted(net, keys("new", "old")) == (MESSAGES - 1, MESSAGES - 1)
+    assert leaks(net) == []
+    assert restarted(net, keys("new")) == (MESSAGES - 1, MESSAGES - 1)
+
+
 @pytest.mark.req("CFG-JS-005")
 @pytest.mark.parametrize("wrong", [keys("wrong"), NoKeys()])
 def test_a_wrong_key_is_refused_and_touches_nothing(wrong: Keyring) -> None:

@@ -123,7 +123,6 @@ def test_a_message_that_was_moved_ahead_is_erased_whole() -> None:
     while store.must_get(1).location == position:
         assert bodies.prepare(replica)
     replica.apply(DeleteMessage(1, 2, erases=True))
-    assert bodies.may_have_copies([1])
     bodies.save(replica)
     bodies.erase([message.location for message in replica.erased])
     assert not [name for name in disk.list("") if b"secret" in disk.read(name)]

@@ -69,7 +69,7 @@ def test_streams_that_come_and_go_leave_nothing(keys: Keyring) -> None:
 
 def grown(disk: Disk) -> None:
     """Write a log that is longer than any that we would leave."""
-    log, _ = DurableLog.open(disk, "meta.log", MetadataCodec())
+    log, _ = DurableLog.open(disk, "meta.d/log", MetadataCodec())
     config = encode_config(StreamConfig(name="T", subjects=["t"], metadata=LARGE))
     for number in range(60):
         log.propose(AssignStream("$G", "T", config, f"$G/T-{number}", ["S"], b"", number))

@@ -107,14 +107,35 @@ def test_a_republished_message_is_not_an_api_request() -> None:
     assert "error" not in ask(client, "STREAM.INFO.T", {})
 
 
+@pytest.mark.req("STR-RPB-004")
+def test_nothing_is_republished_to_a_wildcard() -> None:
+    """A publisher cannot use a mapping function to put a wildcard token into a message's subject."""
+    _, client = _serve("2.15.4", republish={"src": "s.*", "dest": "r.{{split(1,-)}}"})
+    client.send(wire.sub(b"r.>", b"9") + b"".join(wire.pub(each, b"x") for each in (b"s.a-*", b"s.a->", b"s.a-b")))
+    assert [each.subject for each in received(client)] == [b"r.a.b"]
+
+
+@pytest.mark.req("STR-CFG-024")
+def test_republishing_everything_follows_the_subject_transform() -> None:
+    """A republish from ``>`` to ``>`` is no cycle if the transform moves every message out of the stream's subjects."""
+    rewrites = {"subject_transform": {"src": "s.>", "dest": "t.>"}, "republish": {"src": ">", "dest": ">"}}
+    _, client = _serve("2.15.4", **rewrites)
+    assert ask(client, "STREAM.INFO.S", {})["config"]["republish"] == {"src": "t.>", "dest": "t.>"}
+    client.send(wire.sub(b"t.>", b"9") + wire.pub(b"s.a", b"x"))
+    assert [each.subject for each in received(client)] == [b"t.a"]
+    pedantic = ask(client, "STREAM.UPDATE.S", {"name": "S", "subjects": ["s.>"], "pedantic": True, **rewrites})
+    assert pedantic["error"]["err_code"] == 10157
+
+
 @pytest.mark.req("CON-RST-001")
-def test_a_reset_last_per_subject_consumer_misses_no_latest_value() -> None:
-    """After a reset, refjs delivers sequences 4 and 5 as well as the 6 and 7 that nats-server delivers."""
+def test_a_reset_last_per_subject_consumer_selects_the_latest_values_again() -> None:
+    """After a reset, the superseded sequences 4 and 5 are skipped, and all later messages are delivered."""
     _, client = _serve("2.15.4")
     client.send(b"".join(wire.pub(b"s." + token, b"") for token in b"a a b b c c".split()))
     _put(client, "C", "name", ack_policy="explicit", deliver_policy="last_per_subject", filter_subject="s.>")
     client.send(wire.pub(b"$JS.API.CONSUMER.MSG.NEXT.S.C", b"3", b"answer"))
     client.send(wire.pub(received(client)[0].reply, b"+ACK") + wire.pub(b"s.b", b""))
-    ask(client, "CONSUMER.RESET.S.C", {})
-    client.send(wire.pub(b"$JS.API.CONSUMER.MSG.NEXT.S.C", b"9", b"answer"))
-    assert [int(each.reply.split(b".")[5]) for each in received(client)] == [4, 5, 6, 7]
+    reset = ask(client, "CONSUMER.RESET.S.C", {})
+    assert (reset["reset_seq"], reset["delivered"]["stream_seq"], reset["num_pending"]) == (4, 3, 2)
+    client.send(wire.pub(b"s.a", b"") * 2 + wire.pub(b"$JS.API.CONSUMER.MSG.NEXT.S.C", b"9", b"answer"))
+    assert [int(each.reply.split(b".")[5]) for each in received(client)] == [6, 7, 8, 9]

@@ -17,7 +17,7 @@ from refjs.wire import headers
 from refjs.wire.client import ClientParser, MsgReceived
 from tests.support.failing_disk import FailingDisk
 
-META = "meta.log"
+META = "meta.d/log"
 
 
 def request(server: VirtualServer, subject: bytes, body: object = None) -> dict[str, object]:
@@ -183,7 +183,7 @@ def test_metadata_that_is_gone_is_told_of() -> None:
     before = disk.list("streams/")
     server.restart()
     (error,) = _errors(server)
-    assert "meta.log is missing" in error
+    assert f"{META} is missing" in error
     assert disk.list("streams/") == before
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 import pytest
@@ -11,9 +12,11 @@ from refjs.engine.events import DiskSynced, Event, Received, SyncDisk
 from refjs.engine.options import BrokerOptions
 from refjs.replica.entries import CreateConsumer, ForConsumer, GroupCodec, PublishBatch, Publishes
 from refjs.replica.stream_log import StreamLog
+from refjs.storage.body_store import REDUNDANT
 from refjs.storage.disk import Disk
 from refjs.storage.log import DurableLog
 from refjs.storage.memory import MemoryDisk
+from refjs.storage.records import FRAME_SIZE
 from refjs.stream import paging
 from refjs.stream.entries import DeleteMessage, Publish, Purge
 from refjs.testing.virtual import VirtualServer
@@ -122,7 +125,7 @@ def test_messages_in_a_row_are_stored_one_by_one() -> None:
     for entries in (messages, [Publishes(messages[:5]), Publishes(messages[5:])]):
         disk = MemoryDisk()
         log = opened(disk)
-        assert log.takes_rows()
+        assert log.takes_row(1, 1)
         for entry in entries:
             log.propose(entry)
             apply(log)
@@ -132,20 +135,48 @@ def test_messages_in_a_row_are_stored_one_by_one() -> None:
     assert contents[0] == contents[1]
 
 
+@pytest.mark.req("STR-SEQ-004", "STR-LIM-004", "STR-LIM-005")
+@pytest.mark.parametrize(
+    "limit",
+    [{"max_msgs": 3}, {"max_bytes": 100}, {"max_msgs_per_subject": 3, "discard_new_per_subject": True}],
+    ids=["messages", "bytes", "subject"],
+)
+def test_a_burst_that_fills_a_stream_uses_up_no_sequences(limit: dict[str, object]) -> None:
+    """The refused messages of a burst leave no gap, also after the log has been replayed."""
+    disk = MemoryDisk()
+    client = connect(VirtualServer(disk=disk))
+    ask(client, "STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "discard": "new", **limit})
+    for burst in (2, 4):
+        client.send(wire.pub(b"s", b"x") * burst)
+    for each in (client, connect(VirtualServer(disk=disk))):
+        state = ask(each, "STREAM.INFO.S")["state"]
+        assert (state["messages"], state["last_seq"]) == (3, 3)
+
+
+def index_pages(data: bytes) -> list[int]:
+    """Return the offset of each copy of a deflated index page in a segment file."""
+    return [match.start() for match in re.finditer(bytes(8) + REDUNDANT + b"\x01", data)]
+
+
 @pytest.mark.req("STR-SEQ-004")
-@pytest.mark.parametrize("back", [1_700_000, 1_200_000, 700_000])
-def test_a_lost_stretch_of_the_index_is_made_good(back: int) -> None:
-    """Where half a megabyte of what finds the messages again is damaged every one is found all the same."""
+@pytest.mark.parametrize("count", [1_000, 20_000])
+def test_a_lost_stretch_of_the_index_is_made_good(count: int) -> None:
+    """No damaged disk block, and no damage to just one copy of all pages, makes a message unreachable."""
     disk = MemoryDisk()
     log = opened(disk)
-    for number in range(1, 20_001):
+    for number in range(1, count + 1):
         publish(log, number)
     log.checkpoint()
     log.flush()
     name = disk.list(HOME)[-2]
-    disk.overwrite(name, len(disk.read(name)) - back, b"?" * 500_000)
-    store = opened(disk).replica.stream.store
-    assert [message.seq for message in store.messages()] == list(range(1, 20_001))
+    pages, size = index_pages(disk.read(name)), len(disk.read(name))
+    middle = pages[len(pages) // 2] - FRAME_SIZE
+    blocks = [(at, min(at + 4096, size)) for at in range(pages[0] - 4096, size, 1_000)]
+    for begin, end in [(pages[0], middle), (middle, size), *blocks]:
+        damaged = disk.fork()
+        damaged.overwrite(name, begin, b"?" * (end - begin))
+        store = opened(damaged).replica.stream.store
+        assert (len(store), store.lost) == (count, [])
 
 
 @pytest.mark.req("STR-SEQ-004")
@@ -161,7 +192,8 @@ def test_messages_are_lost_with_both_copies_of_their_index() -> None:
     log.checkpoint()
     log.flush()
     name = disk.list(HOME)[-2]
-    disk.overwrite(name, len(disk.read(name)) - 1_700_000, b"?" * 1_200_000)
+    pages = index_pages(disk.read(name))
+    disk.overwrite(name, pages[2], b"?" * (pages[len(pages) // 2 + 9] - pages[2]))
 
     log = opened(disk)
     left = [message.seq for message in log.replica.stream.store.messages()]

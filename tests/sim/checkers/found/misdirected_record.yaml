@@ -1,4 +1,4 @@
-# P4: a disk put a whole record into the file of another stream, which no lone server can notice.
+# P4: a disk put a whole record into the file of another stream, and that stream served the message.
 scenario: damage
 seed: 1649195140
 setup: {servers: 1, latency_ns: 1000000, weather: {jitter_ns: 100000, loss_ppm: 0, duplicate_ppm: 0, fifo: false}, shape: lan, routes_end: true, quicker: 8, snapshot_entries: 200, snapshot_part: 4096}

@@ -10,6 +10,7 @@ import pytest
 from refjs.cluster.logs import META
 from refjs.cluster.messages import GroupMessage
 from refjs.engine.events import DeadlineReached
+from refjs.raft.durable_state import DiskStore
 from refjs.raft.messages import InstallSnapshot, VoteReply
 from refjs.storage.memory import MemoryDisk
 from refjs.testing.virtual import VirtualServer
@@ -365,8 +366,9 @@ def test_a_leader_whose_snapshot_is_damaged_makes_another() -> None:
     net.kill(late)
     publish(client, 100)
     leader = net.leader(STREAM)
-    name = f"{net.groups(STREAM)[leader].name}/log"
-    net.disks[leader].overwrite(name, 0, b"?" * len(net.disks[leader].read(name)))
+    store = net.groups(STREAM)[leader].raft.state.store
+    assert isinstance(store, DiskStore)
+    net.disks[leader].overwrite(store.wal.name, 0, b"?" * store.wal.begin)
     net.start(late)
     net.run(12 * SECOND)  # what was sent before the server took part is sent again after ten heartbeats
     agree(net)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from pathlib import Path
 from typing import Any, Final
 from zipfile import ZipFile
@@ -19,6 +19,8 @@ from refjs.server.options import ServerOptions
 from refjs.server.store.opening import open_store
 from refjs.storage.cipher import Keyring, NoKeys
 from refjs.storage.memory import MemoryDisk
+from refjs.storage.segments import Segments
+from refjs.storage.store_format import STANDALONE_META
 from refjs.testing.virtual import VirtualServer
 from refjs.wire import client as wire
 from refjs.wire.client import ClientParser, MsgReceived
@@ -72,6 +74,31 @@ def _visit(home: Path) -> None:
     for path in (home / "jetstream").iterdir():
         if path.is_file():
             path.unlink()
+
+
+def _copy_stream(home: Path, source: str, target: str) -> None:
+    """Write a stream's entries to another directory. A copy of the file would fail its checksums there."""
+    with closing(FileDisk(home / "jetstream")) as disk:
+        copy = Segments(disk, target)
+        copy.roll(b"")
+        for index, data, _ in Segments(disk, source).open().entries:
+            copy.append(index, data)
+        copy.flush()
+
+
+def _lose_metadata(home: Path) -> None:
+    """Delete the metadata log, as nats-server does in a store of formats 1 to 4."""
+    for path in (home / "jetstream" / STANDALONE_META).iterdir():
+        path.unlink()
+
+
+@pytest.mark.req("CFG-JS-011")
+def test_nats_server_deletes_no_data_of_the_store(tmp_path: Path) -> None:
+    """Only the lock lies directly in the store's directory, so nothing has to be rebuilt."""
+    _with_streams(tmp_path, "S")
+    before = _files(tmp_path)
+    _visit(tmp_path)
+    assert _files(tmp_path) == before
 
 
 @pytest.mark.req("CFG-JS-010")
@@ -136,7 +163,7 @@ def test_a_rebuilt_stream_can_be_updated(tmp_path: Path) -> None:
         with _opened(tmp_path) as disk:
             updated = _request(VirtualServer(disk=disk), b"$JS.API.STREAM.UPDATE.S", {"name": "S", "max_msgs": limit})
             assert updated["config"]["max_msgs"] == limit
-        _visit(tmp_path)
+        _lose_metadata(tmp_path)
 
 
 @pytest.mark.req("CFG-JS-011")
@@ -155,19 +182,18 @@ def test_an_unidentified_stream_stops_the_start(
 ) -> None:
     """If one stream cannot be recovered, the server refuses to start, changes no file and releases the store."""
     _with_streams(tmp_path, "GOOD", "BAD")
-    _visit(tmp_path)
+    _lose_metadata(tmp_path)
     [bad] = (tmp_path / "jetstream/streams/$G").glob("BAD-*")
     [segment] = bad.iterdir()
     if damage == "account":
-        (bad.parents[1] / "a_b").mkdir()
-        bad.rename(bad.parents[1] / "a_b" / bad.name)
+        _copy_stream(tmp_path, f"streams/$G/{bad.name}", f"streams/a_b/{bad.name}")
+        segment.unlink()
     elif damage == "key":
         bad.rename(f"{bad}~aes-0123")
     elif damage == "content":
         segment.write_bytes(segment.read_bytes().replace(b"BAD", b"MAD"))
     else:
-        (bad.parent / "BAD-00000000").mkdir()
-        (bad.parent / "BAD-00000000" / segment.name).write_bytes(segment.read_bytes())
+        _copy_stream(tmp_path, f"streams/$G/{bad.name}", "streams/$G/BAD-00000000")
     before = _files(tmp_path)
     for _ in range(2):
         with pytest.raises(StartError, match=reason), _opened(tmp_path, accounts=accounts):

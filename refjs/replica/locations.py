@@ -1,0 +1,78 @@
+"""Finds the position of each message body in an encoded Raft log entry (``storage.log_segments``).
+
+The positions are computed from the sizes of the fields, so they must follow the encodings in ``replica.entries``,
+``stream.entries`` and ``stream.copied``.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from refjs.replica.entries import GroupEntry, PublishBatch, Publishes, RestorePart
+from refjs.storage.codec import varint, zigzag
+from refjs.storage.log_segments import ENTRY_MAX, IN_ENTRY
+from refjs.stream.copied import Copied
+from refjs.stream.entries import Publish
+
+_TAG: Final = 1
+"""The size of the number that identifies the kind of an entry."""
+_ROW_MAX: Final = ENTRY_MAX - 64
+"""The space for the messages of an entry, after the headers of the Raft entry and the row."""
+_OVERHEAD: Final = 20
+"""An upper bound on the size of an encoded plain publish, excluding its subject and body."""
+
+
+def row_ends(messages: list[Publish]) -> list[int]:
+    """Split plain publishes into rows whose bodies can all be referenced. Return the end position of each row."""
+    ends, size = list[int](), 0
+    for at, message in enumerate(messages):
+        head = len(message.subject) + _OVERHEAD
+        if size and (size + head > _ROW_MAX or len(message.body) > _ROW_MAX):
+            ends.append(at)
+            size = 0
+        size += head + len(message.body)
+    return [*ends, len(messages)]
+
+
+def has_messages(entry: GroupEntry) -> bool:
+    """Return whether ``entry`` holds message bodies."""
+    return isinstance(entry, (Publish, Publishes, Copied, PublishBatch, RestorePart))
+
+
+def set_locations(entry: GroupEntry, location: int, at: int, *, shares: bool) -> None:
+    """Set the location of each message in ``entry``, whose encoding starts at position ``at`` of a record.
+
+    A body that cannot be referenced gets the negated ``location`` of the record, and is copied when it leaves the
+    cache. If ``shares`` is false, a body is referenced only if it is the only body in its record.
+    """
+    if isinstance(entry, Publish):
+        _set_row([entry], location, at + _TAG)
+    elif isinstance(entry, (Publishes, PublishBatch)):
+        begin = at + _TAG + len(varint(len(entry.messages)))
+        _set_row(entry.messages, location, begin if shares else ENTRY_MAX)
+    elif isinstance(entry, Copied):
+        key = entry.key.encode("utf-8", "surrogatepass")
+        at += _blob_size(key) + len(varint(entry.previous)) + len(varint(entry.seq)) + _blob_size(entry.identity)
+        _set_row([entry.message], location, at)  # The entry's own tag takes the place of the tag of a publish.
+    elif isinstance(entry, RestorePart):
+        for message in entry.messages:
+            message.location = -location
+
+
+def _set_row(messages: list[Publish], location: int, at: int) -> None:
+    """Set the locations of publishes that are encoded one after another, starting at position ``at``."""
+    timestamp, timestamp_size = 0, 1
+    for message in messages:
+        at += _TAG + _blob_size(message.subject) + len(varint(message.header_size))
+        if at >= ENTRY_MAX or not location & IN_ENTRY:
+            for each in messages:  # Reading one body would mean reading the whole of a large record.
+                each.location = -location
+            return
+        message.location = location + at
+        if message.timestamp != timestamp:
+            timestamp, timestamp_size = message.timestamp, len(varint(zigzag(message.timestamp)))
+        at += _blob_size(message.body) + timestamp_size
+
+
+def _blob_size(blob: bytes) -> int:
+    return len(varint(len(blob))) + len(blob)

@@ -1,0 +1,231 @@
+"""A replica reads its messages from the Raft log entries that published them (docs/decisions/0033)."""
+
+from __future__ import annotations
+
+from typing import Any, Final, cast
+
+import pytest
+
+from refjs.cluster.events import PeerFound
+from refjs.cluster.messages import GroupMessage
+from refjs.cluster.replica_health import ReplicaHealth
+from refjs.raft.messages import InstallSnapshot
+from refjs.replica.replica import Replica
+from refjs.storage.cipher import NoKeys
+from refjs.storage.memory import MemoryDisk
+from refjs.types.capability import Capability
+from refjs.types.log_line import Level
+from refjs.types.units import SECOND, ServerId
+from refjs.wire import client as wire
+from refjs.wire import headers
+from sim.cluster.keys import Keys
+from tests.support.cluster_net import Client, ClusterNet, cluster
+from tests.support.crash_images import CrashImages, bodies_in, recovered_replica
+
+STREAM: Final = "/S-"
+LARGE: Final = {"padding": "." * 33_000}
+"""Stream metadata that makes each checkpoint large enough for a file of its own."""
+
+
+def body(seq: int) -> bytes:
+    return b"<%d>" % seq + b"." * 700
+
+
+def stream(*, encrypted: bool = False, **config: Any) -> tuple[ClusterNet, Client]:  # noqa: ANN401 - JSON
+    keys = Keys()
+    if encrypted:
+        keys.renew()
+    net = cluster(compact_entries=3, retain_entries=0, keys=keys, in_parts=True)
+    client = net.connect("n1")
+    assert "error" not in client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3, **config})
+    return net, client
+
+
+def burst(client: Client, first: int, last: int) -> None:
+    """Publish in one read, so that the messages share log entries, and wait until the last one is stored."""
+    client.send(b"".join([wire.pub(b"s", body(seq)) for seq in range(first, last)]))
+    assert client.store("s", body(last))["seq"] == last
+
+
+def filled(count: int = 200, **config: Any) -> tuple[ClusterNet, Client]:  # noqa: ANN401 - JSON
+    net, client = stream(**config)
+    for first in range(1, count, 50):
+        burst(client, first, first + 49)
+    net.run(2 * SECOND)
+    return net, client
+
+
+def replica_on(net: ClusterNet, server: str) -> Replica:
+    jetstream = net.nodes[server].broker.jetstream
+    assert jetstream is not None
+    host = jetstream.host_of(net.groups(STREAM)[server].name)
+    assert host is not None
+    return host.replica
+
+
+def stored(net: ClusterNet, server: str) -> bytes:
+    return b"".join([net.disks[server].read(name) for name in net.disks[server].list("")])
+
+
+def restart_all(net: ClusterNet) -> None:
+    for name in net.names:
+        net.restart(name)
+    net.elect()
+    net.elect(STREAM)
+    net.run(2 * SECOND)
+
+
+def assert_whole(net: ClusterNet, seqs: set[int]) -> None:
+    for name, group in net.groups(STREAM).items():
+        assert group.health is ReplicaHealth.WHOLE
+        assert bodies_in(replica_on(net, name)) == {seq: body(seq) for seq in seqs}
+
+
+def errors(net: ClusterNet) -> list[str]:
+    return [line.text for _, line in net.lines if line.level is Level.ERROR]
+
+
+@pytest.mark.req("CLU-REC-001")
+def test_each_message_is_on_each_disk_once() -> None:
+    """This also holds for a replica that has caught up from a snapshot."""
+    net, client = filled()
+    assert client.api("STREAM.MSG.DELETE.S", {"seq": 1})["success"]  # The leader drops its older log.
+    net.kill("n3")
+    net.wipe("n3")
+    net.start("n3")
+    net.run(20 * SECOND)
+    assert any(isinstance(m, GroupMessage) and isinstance(m.message, InstallSnapshot) for _, _, m in net.sent)
+    for name in net.names:
+        data = stored(net, name)
+        # A few messages have just been moved out of tiny segments, which are deleted after the next checkpoint.
+        assert len([seq for seq in range(2, 201) if data.count(body(seq)) != 1]) < 5, name
+    restart_all(net)
+    assert_whole(net, set(range(2, 201)))
+
+
+@pytest.mark.req("STR-CFG-021")
+@pytest.mark.parametrize("encrypted", [False, True])
+def test_a_replica_is_compressed(*, encrypted: bool) -> None:
+    """Completed segments shrink, also if they are encrypted, and are read again after a restart."""
+    net, _ = filled(compression="s2", encrypted=encrypted)
+    for name, disk in net.disks.items():
+        packed = sum([len(disk.read(file)) for file in disk.list("") if file.endswith(".segz")])
+        assert 0 < packed < 20 * len(body(1))
+        assert len(stored(net, name)) < 150 * len(body(1))  # The newest messages are in the current log.
+    restart_all(net)
+    assert_whole(net, set(range(1, 201)))
+    assert errors(net) == []
+
+
+@pytest.mark.req("STR-MDEL-001")
+@pytest.mark.parametrize("compression", ["none", "s2"])
+def test_erasing_a_message_keeps_the_others_in_its_entry(compression: str) -> None:
+    """The message is in no file, compressed or not, whether its entry is in a segment or in the current log."""
+    net, client = filled(compression=compression)
+    burst(client, 201, 205)
+    for seq in (203, 7, 8):
+        assert client.api("STREAM.MSG.DELETE.S", {"seq": seq})["success"]
+    net.run(2 * SECOND)
+    for name, group in net.groups(STREAM).items():
+        files = cast("Any", group.raft.state.store).files
+        data = b"".join([files.read(file) for file in files.list("")])
+        assert [seq for seq in (6, 7, 8, 9, 203) if body(seq) in data] == [6, 9], name
+    restart_all(net)
+    assert_whole(net, set(range(1, 206)) - {7, 8, 203})
+    assert errors(net) == []
+
+
+@pytest.mark.req("STR-MDEL-001")
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_erasing_a_copied_message_erases_its_entry(replicas: int) -> None:
+    """The bodies of a large atomic batch are copied out of their entry, and both copies are erased."""
+    net, client = stream(allow_atomic=True, num_replicas=replicas)
+    for seq in range(1, 31):
+        fields = [(b"Nats-Batch-Id", b"b"), (b"Nats-Batch-Sequence", b"%d" % seq)]
+        client.request("s", body(seq), headers.build(b"", fields + [(b"Nats-Batch-Commit", b"1")] * (seq == 30)))
+    burst(client, 31, 40)
+    assert client.api("STREAM.MSG.DELETE.S", {"seq": 5})["success"]
+    net.run(2 * SECOND)
+    for name in net.groups(STREAM):
+        assert body(5) not in stored(net, name)
+        assert all(data.endswith(body(seq)) for seq, data in bodies_in(replica_on(net, name)).items())
+        assert len(replica_on(net, name).stream.store) == 39
+
+
+@pytest.mark.req("CLU-REC-006")
+def test_a_flipped_bit_costs_a_single_replica_one_message() -> None:
+    """Without other replicas, messages do not share a record."""
+    net, _ = filled(num_replicas=1)
+    (keeper,) = net.groups(STREAM)
+    disk = net.disks[keeper]
+    for name in disk.list(""):
+        if (at := disk.read(name).find(body(7))) >= 0:
+            disk.overwrite(name, at, b"?")
+    messages = replica_on(net, keeper).stream.store.messages()
+    assert [message.seq for message in messages if message.find_loss() is not None] == [7]
+
+
+@pytest.mark.req("CLU-REC-006")
+@pytest.mark.parametrize("config", [{}, {"compression": "s2", "metadata": LARGE}], ids=["small", "large"])
+def test_a_damaged_checkpoint_is_rebuilt_from_the_segment_that_was_the_log(config: dict[str, Any]) -> None:
+    """The repair needs no other server, whether the checkpoint is in the log file or in a file of its own."""
+    net, _ = filled(**config)
+    wal = cast("Any", net.groups(STREAM)["n2"].raft.state.store).wal
+    net.kill("n2")
+    assert bool(wal.checkpoint_file) == bool(config)
+    if config:
+        assert len([name for name in net.disks["n2"].list("") if "/checkpoint." in name]) == 2
+        net.disks["n2"].remove(wal.checkpoint_file)
+    else:
+        net.disks["n2"].overwrite(wal.name, 32, b"?" * (wal.begin - 32))
+    net.start("n2")
+    net.run(10 * SECOND)
+    assert [line for _, line in net.lines if "rebuilt from the previous log file" in line.text]
+    assert errors(net) == []
+    assert_whole(net, set(range(1, 201)))
+
+
+@pytest.mark.req("CLU-REC-001", "STR-SEQ-004")
+@pytest.mark.parametrize(
+    "compression", [pytest.param("none", marks=pytest.mark.slow), pytest.param("s2", marks=pytest.mark.long)]
+)
+def test_a_power_failure_after_any_write_leaves_a_whole_replica(compression: str) -> None:
+    """Compaction, compression and a secure delete never leave a checkpoint that refers to missing data."""
+    net, client = stream(compression=compression, metadata=LARGE if compression == "s2" else {})
+    group, synced = net.groups(STREAM)["n1"].name, [0]
+    net.kill("n1")
+    disk = CrashImages(net.disks["n1"], lambda: synced[0])
+    net.disks["n1"] = cast("MemoryDisk", disk)
+    net.start("n1")
+    net.elect()
+    net.elect(STREAM)
+    net.run(2 * SECOND)
+    client = net.connect("n1")
+    for first in (1, 41):
+        burst(client, first, first + 39)
+        net.run(2 * SECOND)
+        disk.sync_now()
+        synced[0] = first + 39
+    assert client.api("STREAM.MSG.DELETE.S", {"seq": 7})["success"]
+    net.run(2 * SECOND)
+    for last, files in disk.distinct(f"{group}/"):
+        found = bodies_in(recovered_replica(files, group, NoKeys()))
+        assert set(found) >= set(range(1, last + 1)) - {7}
+        assert all(data == body(seq) for seq, data in found.items())
+
+
+@pytest.mark.req("CON-RST-001")
+@pytest.mark.parametrize(("has_old_server", "pending"), [(False, 1), (True, 3)])
+def test_a_reset_skips_old_values_only_if_every_replica_can(*, has_old_server: bool, pending: int) -> None:
+    """A leader does not propose an entry that a server of 0.2.0 could not apply."""
+    net, client = stream()
+    burst(client, 1, 2)
+    config = {"durable_name": "C", "deliver_policy": "last_per_subject", "filter_subject": "s"}
+    client.api("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": config})
+    burst(client, 3, 4)
+    if has_old_server:
+        old = ServerId(net.followers(STREAM)[0])
+        net.step(net.leader(STREAM), PeerFound(old, frozenset({Capability.STORE_FORMAT_4})))
+    assert client.api("CONSUMER.RESET.S.C")["num_pending"] == pending
+    net.run(2 * SECOND)
+    assert len(set(net.digests("S"))) == 1
