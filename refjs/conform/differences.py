@@ -108,7 +108,7 @@ def of_value(pattern: Json, actual: object, location: str, scope: Scope) -> Iter
     if not found:
         expected, came = example(pattern), None if isinstance(actual, Absent) else actual
         if isinstance(pattern, dict) and "$base64" in pattern:
-            expected, came = example(pattern["$base64"]), _decoded(came)
+            expected, came = example(pattern["$base64"]), from_base64(came)
         found = [FieldDifference(location, expected, came, imitation.of_value(location, expected, came))]
     yield from found
 
@@ -153,7 +153,8 @@ def _of_list(pattern: Json, actual: list[Json], location: str, scope: Scope) -> 
         yield from of_value(wanted[number], actual[index], f"{location}[{index}]", scope)
 
 
-def _decoded(value: Json) -> Json:
+def from_base64(value: Json) -> Json:
+    """Return the text that ``value`` encodes, or ``value`` itself if it is not valid base64."""
     try:
         return text_of(base64.b64decode(str(value), validate=True))
     except ValueError:

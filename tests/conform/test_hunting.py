@@ -74,6 +74,39 @@ def test_nothing_is_found_where_nothing_differs() -> None:
     assert _hunt(DEFAULT, 40) == []
 
 
+def test_a_difference_that_awaits_confirmation_is_counted() -> None:
+    """A hunt that ends between the first and the second run of a difference can say that it did."""
+    scheduler = Scheduler(BetweenReleases(profile("2.10.25")))
+    triage = Triage(scheduler, Causes(), lambda *_: None)
+    cases = [Case("", "", (), Scenario(allow_msg_ttl=True).trace())]
+    scheduler.run(map(triage.investigate, cases), lambda: scheduler.played == 1)
+    assert triage.unconfirmed == 1
+    scheduler.run(iter(()))
+    assert triage.unconfirmed == 0
+
+
+def test_one_difference_in_many_cases_is_confirmed_and_shrunk_once() -> None:
+    """Each further case with the same difference costs only its own runs, even if all the cases run at once."""
+    played = []
+    for copies in (1, 15):
+        scheduler, causes = Scheduler(BetweenReleases(profile("2.10.25"))), Causes()
+        triage = Triage(scheduler, causes, lambda *_: None)
+        cases = [Case("", "", (), Scenario(allow_msg_ttl=True).trace()) for _ in range(copies)]
+        scheduler.run(map(triage.investigate, cases))
+        assert [cause.explains for cause in causes] == [copies]
+        played.append(scheduler.played)
+    assert played[1] - played[0] <= 2 * 14
+
+
+def test_a_wrong_creation_time_hides_no_later_difference() -> None:
+    """Old releases lose the creation time at each restart, which would be the first difference of every such case."""
+    ours = {"info": [{"json": {"created": "@5", "state": {"messages": 2}}}]}
+    for messages, place in ((1, "[0].json.state.messages"), (2, "[0].json.created")):
+        mismatch = compare(ours, {"info": [{"json": {"created": "@900", "state": {"messages": messages}}}]}, 100)
+        assert mismatch is not None
+        assert mismatch.place == place
+
+
 @pytest.mark.long
 def test_each_cause_is_told_once_in_a_small_trace() -> None:
     """What differs often is one cause with a few steps, and does not hide what differs besides."""

@@ -10,6 +10,7 @@ import msgspec
 from refjs.conform.endpoint import endpoint_of
 from refjs.conform.hunting.symptoms import features, name_of, step_of, symptom_of
 from refjs.conform.matching import Json
+from refjs.conform.traces.compare import is_creation_time
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Request, Step, Trace
 
@@ -72,7 +73,7 @@ def beyond(finding: Finding, cause: Cause) -> Trace | None:
     """Return a copy of the finding's trace that avoids the known bug ``cause``, or None if that is impossible."""
     trace = finding.trace
     shown = step_of(trace, finding.mismatch.lane)
-    if not isinstance(shown, Request):
+    if not isinstance(shown, Request) or is_creation_time(finding.mismatch):
         return None
     if endpoint_of(shown.subject).startswith(_CREATES):
         steps = [_spared(step, cause) for step in trace.steps]

@@ -299,6 +299,9 @@ class Hunt:
             self.results.untried.append(f"The hunt ended before it had finished any trace {kind}.")
         if done.cases_left:
             self.results.untried.append(f"The hunt did not reach {counted(done.cases_left, 'generated case')} {kind}.")
+        if done.unconfirmed:
+            differences = counted(done.unconfirmed, "difference")
+            self.results.untried.append(f"The hunt had no time to confirm {differences} in traces {kind}.")
         if done.unexamined:
             traces = f"{counted(done.unexamined, 'more trace')} {kind}"
             self.results.untried.append(f"The hunt did not look for the cause of {traces} that had a reported symptom.")

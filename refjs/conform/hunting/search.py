@@ -33,6 +33,8 @@ from refjs.types.profile import Profile, profile
 _NICE: Final = 5
 _ERRORS: Final = 20
 """A search gives up after this number of internal errors."""
+_HURRIED: Final = 0.7
+"""The fraction of a search's time limit during which new generated cases take precedence over shrinking."""
 _FRESH: Final = 0.85
 """The fraction of a search's time limit during which new traces start.
 
@@ -109,6 +111,8 @@ class Done(NamedTuple):
     unexamined: int
     """The number of differences that were neither reported nor attributed to a reported one."""
     part: Part = Part.ALL
+    unconfirmed: int = 0
+    """The number of differences that there was no time to confirm."""
 
 
 Message: TypeAlias = Caught | Fatal | Stopped | Untried | Through | Done | InternalError
@@ -133,7 +137,7 @@ class Searcher:
         self._began = time.monotonic()
         self._causes = Causes()
         self._generated: deque[Case] = deque()
-        self._played = self._errors = 0
+        self._played = self._errors = self._unconfirmed = 0
 
     def run(self) -> None:
         """Search until the time is up."""
@@ -147,9 +151,8 @@ class Searcher:
             self._send_error(error)
         finally:  # This also runs if the parent terminates the search.
             explains = tuple(cause.explains for cause in self._causes)
-            self._send(
-                Done(task.need, self._played, explains, len(self._generated), self._causes.unexamined, task.part)
-            )
+            left, unexamined = len(self._generated), self._causes.unexamined
+            self._send(Done(task.need, self._played, explains, left, unexamined, task.part, self._unconfirmed))
 
     def _is_over(self, share: float = 1.0) -> bool:
         return time.monotonic() > self._began + share * self._task.seconds or os.getppid() != self._parent
@@ -163,7 +166,7 @@ class Searcher:
         self._generated += self._possible(server, task.selection.of_generated(chosen))
         scheduler = Scheduler(target.comparison(task.need))
         triage = Triage(scheduler, self._causes, self._send_cause)
-        cases = takewhile(lambda _: not self._is_over(_FRESH), self._cases(target.profile))
+        cases = takewhile(lambda _: not self._is_over(_FRESH), self._cases(target.profile, triage))
         try:
             while not self._is_over() and self._errors < _ERRORS:
                 try:
@@ -177,7 +180,7 @@ class Searcher:
                 scheduler.recover(target.comparison(task.need), fatal)
             scheduler.close()
         finally:
-            self._played = scheduler.played
+            self._played, self._unconfirmed = scheduler.played, triage.unconfirmed
             triage.finish()
 
     def _possible(self, server: OwnedServer | None, cases: Iterator[Case]) -> Iterator[Case]:
@@ -213,9 +216,13 @@ class Searcher:
                 self._send(Fatal(need, str(error), found, log or "", running if found is None else ()))
         return found
 
-    def _cases(self, release: Profile) -> Iterator[Case]:
+    def _cases(self, release: Profile, triage: Triage) -> Iterator[Case]:
         """Yield the generated cases, then lower this process's CPU priority and yield random traces."""
         task = self._task
+        triage.hurry(is_hurried=True)
+        while self._generated and not self._is_over(_HURRIED):
+            yield self._generated.popleft()
+        triage.hurry(is_hurried=False)
         while self._generated:
             yield self._generated.popleft()
         self._send(Through(task.need))

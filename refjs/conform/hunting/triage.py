@@ -1,17 +1,23 @@
-"""Confirms each difference from refjs, shrinks the trace that shows it, and reports it unless it is a repetition."""
+"""Confirms each difference from refjs, shrinks the trace that shows it, and reports it unless it is a repetition.
+
+A faulty server differs in thousands of cases, mostly for the same few reasons. Differences therefore wait in groups,
+and only one member of a group is examined at a time. Its cause usually explains the others at no further cost.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Final, final
+from dataclasses import field
+from typing import Final, NamedTuple, final
 
 from refjs.conform.hunting.causes import Cause, Causes, beyond
 from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, Batch, Scheduler, Task, confirm
 from refjs.conform.hunting.shrink import shrink
-from refjs.conform.hunting.symptoms import Symptom, cut, shows, symptom_of
+from refjs.conform.hunting.symptoms import Symptom, cut, features, shows, symptom_of
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
+from refjs.lazy_dataclass import dataclass
 
 _SHRINKING: Final = 4
 """The maximum number of traces to minimise concurrently.
@@ -25,6 +31,32 @@ Before each replay, the trace is edited to avoid the bugs that it has already re
 """
 
 
+class _Difference(NamedTuple):
+    """A difference, the features of its trace, and the number of times that its case may still be played."""
+
+    case: Case
+    finding: Finding
+    parts: frozenset[str]
+    turns: int
+
+    @property
+    def steps(self) -> int:
+        """The length of the trace."""
+        return len(self.finding.trace.steps)
+
+
+@final
+@dataclass(slots=True)
+class _Group:
+    """The unexplained differences that have the same symptom and come from cases for the same rule."""
+
+    symptom: Symptom
+    seen: list[_Difference] = field(default_factory=list)
+    """The differences that have appeared once."""
+    confirming: bool = False
+    confirmed: _Difference | None = None
+
+
 @final
 class Triage:
     """Examines the differences between a server and refjs.
@@ -36,47 +68,88 @@ class Triage:
         self._scheduler = scheduler
         self._causes = causes
         self._report = report
-        self._shrinking: dict[Symptom, tuple[Case, Finding]] = {}
-        self._parked: dict[Symptom, list[tuple[Case, Finding]]] = {}
+        self._groups: dict[tuple[Symptom, tuple[str, ...]], _Group] = {}
+        self._shrinking: dict[Symptom, _Group] = {}
+        self._is_hurried = False
+
+    @property
+    def unconfirmed(self) -> int:
+        """The number of differences that have appeared once, in groups without a confirmed difference."""
+        return sum(len(each.seen) + each.confirming for each in self._groups.values() if each.confirmed is None)
+
+    def hurry(self, *, is_hurried: bool) -> None:
+        """While hurried, shrink only the first difference of each symptom, which leaves more time for new cases.
+
+        A confirmed difference can be reported without shrinking, but a case that is never played reveals nothing.
+        """
+        self._is_hurried = is_hurried
+        self._shrink_next()
 
     def investigate(self, case: Case) -> Task[None]:
         """Play a test case, and confirm and shrink any difference from refjs.
 
         The case is then played again without the step or field that triggers the difference, which may hide others.
         """
-        trace: Trace | None = case.trace
-        for _ in range(_TURNS):
-            if trace is None:
-                return
-            (finding,) = yield Batch([trace])
-            if finding is None or finding.inconclusive:
-                return
+        return self._play(case, case.trace, _TURNS)
+
+    def _play(self, case: Case, trace: Trace, turns: int) -> Task[None]:
+        (finding,) = yield Batch([trace])
+        if finding is None or finding.inconclusive:
+            return
+        difference, symptom = _Difference(case, finding, features(trace.steps), turns - 1), symptom_of(finding)
+        cause = self._causes.explain(finding)
+        if cause is not None:
+            self._look_beyond(difference, cause)
+        elif self._causes.is_exhausted(finding):
+            self._causes.unexamined += 1
+        else:
+            group = self._groups.setdefault((symptom, case.rules[:1]), _Group(symptom))
+            group.seen.append(difference)
+            self._confirm_next(group)
+
+    def _look_beyond(self, difference: _Difference, cause: Cause) -> None:
+        trace = beyond(difference.finding, cause) if difference.turns else None
+        if trace is not None:
+            self._scheduler.resume(self._play(difference.case, trace, difference.turns))
+
+    def _confirm_next(self, group: _Group) -> None:
+        """Start to confirm the shortest trace of a group, unless the group has a confirmed difference already."""
+        if group.seen and not group.confirming and group.confirmed is None:
+            group.seen.sort(key=lambda each: -each.steps)
+            self._scheduler.resume(self._confirm(group, group.seen.pop()))
+
+    def _confirm(self, group: _Group, difference: _Difference) -> Task[None]:
+        group.confirming = True
+        finding = yield from confirm(difference.finding.trace, (SLOWER, SLOWEST))
+        group.confirming = False
+        if shows(finding, group.symptom):
             cause = self._causes.explain(finding)
-            if cause is None and self._causes.is_exhausted(finding):
-                self._causes.unexamined += 1
-            elif cause is None:
-                confirmed = yield from confirm(trace, (SLOWER, SLOWEST))
-                if shows(confirmed, symptom_of(finding)):
-                    cause = yield from self._find_cause(case, confirmed)
             if cause is None:
-                return
-            trace = beyond(finding, cause)
+                group.confirmed = difference._replace(finding=finding)
+            else:
+                self._look_beyond(difference, cause)
+        self._confirm_next(group)
+        self._shrink_next()
 
-    def _find_cause(self, case: Case, finding: Finding) -> Task[Cause | None]:
-        """Minimise the trace of a difference and return the bug that causes the difference.
+    def _shrink_next(self) -> None:
+        """Start to shrink confirmed differences, beginning with the groups in which most differences wait."""
+        known = {cause.symptom for cause in self._causes} if self._is_hurried else set[Symptom]()
+        for group in sorted(self._groups.values(), key=lambda each: -len(each.seen)):
+            is_free = len(self._shrinking) < _SHRINKING and group.symptom not in self._shrinking
+            if is_free and group.confirmed is not None and group.symptom not in known:
+                self._shrinking[group.symptom] = group
+                self._scheduler.resume(self._shrink(group, group.confirmed))
 
-        Returns None if the difference cannot be reproduced, or if it is queued to be minimised later.
-        """
-        finding, symptom = cut(finding), symptom_of(finding)
-        if symptom in self._shrinking or len(self._shrinking) == _SHRINKING:
-            self._parked.setdefault(symptom, []).append((case, finding))
-            return None
-        self._shrinking[symptom] = case, finding
-        found = yield from shrink(finding)
-        del self._shrinking[symptom]
-        cause = None if found is None else self._add(case, found, minimal=True)
-        self._scheduler.resume(self._take_up())
-        return cause or self._causes.find(finding)
+    def _shrink(self, group: _Group, difference: _Difference) -> Task[None]:
+        found = yield from shrink(cut(difference.finding))
+        del self._shrinking[group.symptom]
+        group.confirmed = None
+        cause = None if found is None else self._add(difference.case, found, minimal=True)
+        if cause is not None:
+            self._look_beyond(difference, cause)
+            self._apply(cause)
+        self._confirm_next(group)
+        self._shrink_next()
 
     def _add(self, case: Case, found: Finding, *, minimal: bool) -> Cause | None:
         cause = self._causes.add(found, minimal=minimal)
@@ -84,25 +157,28 @@ class Triage:
             self._report(cause, case)
         return cause
 
-    def _take_up(self) -> Task[None]:
-        """Investigate the queued differences that share the most frequent symptom."""
-        free = [symptom for symptom in self._parked if symptom not in self._shrinking]
-        if free:
-            symptom = max(free, key=lambda each: len(self._parked[each]))
-            for case, finding in sorted(self._parked.pop(symptom), key=lambda each: len(each[1].trace.steps)):
-                if self._causes.explain(finding) is not None:
-                    continue
-                if self._causes.is_exhausted(finding):
-                    self._causes.unexamined += 1
+    def _apply(self, cause: Cause) -> None:
+        """Remove the waiting differences that a new cause explains, or all of them if its symptom is exhausted."""
+        is_exhausted = self._causes.is_exhausted(cause.finding)
+        for group in [each for each in self._groups.values() if each.symptom == cause.symptom]:
+            confirmed = [] if group.confirmed is None else [group.confirmed]
+            for difference in group.seen + confirmed:
+                if cause.parts <= difference.parts:
+                    cause.explains += 1
+                    self._look_beyond(difference, cause)
                 else:
-                    yield from self._find_cause(case, finding)
+                    self._causes.unexamined += is_exhausted
+            group.seen = [each for each in group.seen if not (is_exhausted or cause.parts <= each.parts)]
+            if confirmed and (is_exhausted or cause.parts <= confirmed[0].parts):
+                group.confirmed = None
+            self._confirm_next(group)
 
     def finish(self) -> None:
-        """Report the confirmed differences that there was no time to shrink, but only the shortest for each symptom."""
-        for symptom, begun in self._shrinking.items():
-            self._parked.setdefault(symptom, []).append(begun)
-        for waiting in self._parked.values():
-            new = [each for each in waiting if self._causes.explain(each[1]) is None]
-            if new:
-                self._add(*min(new, key=lambda each: len(each[1].trace.steps)), minimal=False)
-                self._causes.unexamined += len(new) - 1
+        """Report the confirmed differences that there was no time to shrink, beginning with the shortest."""
+        confirmed = [group.confirmed for group in self._groups.values() if group.confirmed is not None]
+        for difference in sorted(confirmed, key=lambda each: each.steps):
+            if self._causes.is_exhausted(difference.finding):
+                self._causes.unexamined += 1
+            else:
+                self._add(difference.case, cut(difference.finding), minimal=False)
+        self._causes.unexamined += sum(len(each.seen) for each in self._groups.values() if each.confirmed is not None)

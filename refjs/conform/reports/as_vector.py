@@ -26,6 +26,7 @@ from refjs.conform.traces.play import Heard, Recording
 from refjs.conform.traces.run import record_here
 from refjs.conform.traces.trace import (
     MARK,
+    PERCENT,
     REST,
     Ack,
     Confirm,
@@ -124,9 +125,13 @@ def id_of(described: Trace | Case) -> str:
     return f"{described.rules[0] if isinstance(described, Case) else UNKNOWN_RULE}/{number}"
 
 
+def _marked(text: str, prefix: str) -> str:
+    return text.replace(MARK, prefix).replace(PERCENT, "%")
+
+
 def _cleanup(trace: Trace) -> list[Json]:
     subjects = [step.subject for step in trace.steps if isinstance(step, Request) and step.subject.startswith(_CREATE)]
-    gone = dict.fromkeys(subject.replace(".CREATE.", ".DELETE.").replace(MARK, "{{u}}") for subject in subjects)
+    gone = dict.fromkeys(_marked(subject.replace(".CREATE.", ".DELETE."), "{{u}}") for subject in subjects)
     return [{"op": "connect", "on": "end"}, *({"op": "request", "on": "end", "subject": subject} for subject in gone)]
 
 
@@ -249,7 +254,7 @@ class _Writer:
         if not step.text:
             return {}
         if _VARIABLE.search(step.text) or not _is_unicode(step.text):
-            return {"base64": b64encode(bytes_of(step.text.replace(MARK, PREFIX))).decode()}
+            return {"base64": b64encode(bytes_of(_marked(step.text, PREFIX))).decode()}
         return {"text": self._fill(step.text)}
 
     # -- placeholders in a trace ----------------------------------------------------------------------------------
@@ -265,7 +270,7 @@ class _Writer:
         if _VARIABLE.search(text):
             raise NoVectorError(f"A vector would read part of this text as a variable: {text}.")
         text = self._patterns.fill(text)
-        return _MOMENT.sub(self._moment, text).replace(MARK, "{{u}}")
+        return _marked(_MOMENT.sub(self._moment, text), "{{u}}")
 
     def _named_moments(self) -> Mapping[int, str]:
         """Assign a variable name to each timestamp placeholder that refers to a time during the trace.
@@ -329,7 +334,7 @@ class _Writer:
 
     def _deliveries(self, number: int, step: Ack) -> Sequence[bytes]:
         """Return the ack subjects of a consumer's deliveries so far, sorted by consumer sequence."""
-        consumer = step.consumer.replace(MARK, PREFIX)
+        consumer = _marked(step.consumer, PREFIX)
         for lane, name in self._recording.names.items():
             consumer = consumer.replace(f"{{{lane}}}", name)
         beginning = bytes_of(f"$JS.ACK.{consumer}.")

@@ -17,7 +17,7 @@ from refjs.conform.reports.contrast import endpoint, short
 from refjs.conform.reports.settings import Setting, fields_of, settings_of
 from refjs.conform.reports.vector_steps import as_trace_step
 from refjs.conform.traces.moments import MOMENT
-from refjs.conform.traces.trace import Ack, Confirm, Request, Restart, Step, Subscribe, Trace, Unsubscribe
+from refjs.conform.traces.trace import PERCENT, Ack, Confirm, Request, Restart, Step, Subscribe, Trace, Unsubscribe
 
 _MARK: Final = re.compile(r"(?:%|\{\{u\}\})[.-](?=[^\s`])|\.(?:%|\{\{u\}\})(?![\w-])|%|\{\{u\}\}")
 _LITERAL: Final = re.compile(r"text matching ((?:[^\\.*+?|()\[\]]|\\\W)*)")
@@ -56,7 +56,7 @@ _ACTIONS: Final = {
 
 def plain(text: str) -> str:
     """Remove the placeholder for a test's unique name prefix from ``text``."""
-    return _MARK.sub("", text)
+    return _MARK.sub("", text).replace(PERCENT, "%")
 
 
 def capitalised(text: str) -> str:

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import base64
 import json
 import re
 from contextlib import suppress
 from typing import Final
 
 from refjs.conform.deviation import Deviation
-from refjs.conform.differences import example
-from refjs.conform.frames import text_of
+from refjs.conform.differences import example, from_base64
 from refjs.conform.imitation import Imitation
 from refjs.conform.interpreter import NOTHING_RECEIVED
 from refjs.conform.matching import Json
@@ -180,7 +178,7 @@ def _of_stored(failure: Deviation, field: str, contrast: Contrast) -> str:
     has, lacks = _STORED[field]
     expected, actual = _only(contrast.expected), _only(contrast.actual)
     if failure.test is not None and contrast.kind is Kind.FURTHER:
-        actual = _decoded(actual)
+        actual = from_base64(actual)
     if isinstance(expected, str) and contrast.kind is Kind.MISSING:
         expected = expected.removeprefix("base64 of ")
     did, should = (lacks if each is None else f"{has} {shown(str(each).strip())}" for each in (actual, expected))
@@ -232,10 +230,3 @@ def _unquoted(text: Json) -> str:
 def _only(value: Json) -> Json:
     """Return the value of the single field in a missing or unexpected difference."""
     return next(iter(value.values())) if isinstance(value, dict) and len(value) == 1 else value
-
-
-def _decoded(value: Json) -> Json:
-    try:
-        return text_of(base64.b64decode(str(value), validate=True))
-    except ValueError:
-        return value

@@ -30,7 +30,7 @@ _TIME: Final = re.compile(r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.(\d{1,9}))?Z")
 _MIDNIGHT: Final = "T00:00:00Z"
 _LAYOUT: Final = "2006-01-02T15:04:05Z"
 """Go's time layout, which appears in error messages about invalid timestamps."""
-_ACK_TIME: Final = re.compile(r"(\$JS\.ACK\.\S+\.)(\d{19})(?=\.)")
+_ACK_TIME: Final = re.compile(r"(\$JS\.ACK\.[^ ]+\.)(\d{19})(?=\.)")
 _IDENTITY: Final = re.compile(r"(Nats-Stream-Source: [^\r]*) \w{8}\r")
 _TOKEN: Final = re.compile(r"(\$JS\.(?:FC\.[^.]+|SNAPSHOT\.RESTORE)\.[^.]+)\.\w+")
 """Matches the subjects of flow-control requests and stream restores, whose last token is random."""
@@ -42,6 +42,7 @@ expire together.
 ANY_TIME: Final = 1 << 62
 """A tolerance that is large enough to disable the comparison of times."""
 
+_CREATED: Final = "created"
 _EVENTS: Final = ("io.nats.jetstream.advisory.", "io.nats.jetstream.metric.")
 _STATUS: Final = re.compile(r"NATS/1\.0 (\d+) ?([^\r]*)(.*)", re.DOTALL)
 _MOMENT: Final = re.compile(r"@(-?\d+)")
@@ -113,6 +114,31 @@ def compare(ours: Observations, theirs: Observations, tolerance: int, *, strict:
     ``tolerance`` is the largest allowed difference between two times, in milliseconds. Unless ``strict`` is set,
     differences that no official client acts on are ignored.
     """
+    mismatch = _first_mismatch(ours, theirs, tolerance, strict=strict)
+    if mismatch is not None and is_creation_time(mismatch):
+        # Nothing depends on a creation time, so a wrong one must not hide a more serious difference after it.
+        return _first_mismatch(without(ours, _CREATED), without(theirs, _CREATED), tolerance, strict=strict) or mismatch
+    return mismatch
+
+
+def is_creation_time(mismatch: Mismatch) -> bool:
+    """Return whether a difference is in a creation time. ``compare`` returns one only if nothing else differs."""
+    return mismatch.place.endswith(f".{_CREATED}")
+
+
+def without(lanes: Observations, prefix: str) -> Observations:
+    """Return the recorded messages without the JSON fields whose names start with ``prefix``."""
+    return {lane: [_without(each, prefix) for each in heard] for lane, heard in lanes.items()}
+
+
+def _without(value: Json, prefix: str) -> Json:
+    if not isinstance(value, dict):
+        return value
+    kept = {name: _without(each, prefix) for name, each in value.items() if not name.startswith(prefix)}
+    return {name: each for name, each in kept.items() if name != "metadata" or each}
+
+
+def _first_mismatch(ours: Observations, theirs: Observations, tolerance: int, *, strict: bool) -> Mismatch | None:
     for lane in [*ours, *(lane for lane in theirs if lane not in ours)]:
         found = _compare(list(ours.get(lane, [])), list(theirs.get(lane, [])), "", tolerance, strict=strict)
         if found is not None:

@@ -19,6 +19,7 @@ from refjs.conform.traces.moments import MOMENT, after
 from refjs.conform.traces.setup import Setup, merged, password_login
 from refjs.conform.traces.trace import (
     MARK,
+    PERCENT,
     Ack,
     Confirm,
     Request,
@@ -312,7 +313,7 @@ class Player:
         for lane, name in self.recording.names.items():
             text = text.replace(f"{{{lane}}}", name)
         text = MOMENT.sub(self._moment, text.replace("{pin}", self._pin or "{pin}"))
-        return text.replace(MARK, self.recording.prefix)
+        return text.replace(MARK, self.recording.prefix).replace(PERCENT, "%")
 
     def _moment(self, match: re.Match[str]) -> str:
         return format_time(self.recording.began + after(self.recording.delays, int(match[1])) * MILLISECOND)

@@ -9,7 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from refjs.conform.matching import Json
-from refjs.conform.traces.compare import Observations, body_of
+from refjs.conform.traces.compare import Observations, body_of, without
 from refjs.conform.traces.trace import Restart, Trace, setups_of
 
 _CREATED: Final = "io.nats.jetstream.api.v1.consumer_create_response"
@@ -44,7 +44,7 @@ def after_conversion(trace: Trace, lanes: Observations) -> Observations:
     creation times, which nats-server loses when it re-encrypts a store.
     """
     if reencrypts(trace):
-        lanes = {lane: [_without(each, "created") for each in heard] for lane, heard in lanes.items()}
+        lanes = without(lanes, "created")
     is_earlier = False
     earlier: set[str] = set()
     for step in trace.steps:
@@ -54,14 +54,7 @@ def after_conversion(trace: Trace, lanes: Observations) -> Observations:
             earlier.add(step.lane)
     if not earlier:
         return lanes
-    return {lane: [_without(each, "_nats.") for each in heard] for lane, heard in lanes.items() if lane not in earlier}
-
-
-def _without(value: Json, prefix: str) -> Json:
-    if not isinstance(value, dict):
-        return value
-    kept = {name: _without(each, prefix) for name, each in value.items() if not name.startswith(prefix)}
-    return {name: each for name, each in kept.items() if name != "metadata" or each}
+    return without({lane: heard for lane, heard in lanes.items() if lane not in earlier}, "_nats.")
 
 
 def _corrected(mine: Json, described: Json, tolerance: int, *, killed: bool) -> Json:

@@ -8,6 +8,7 @@ are recorded.
 Subjects and payloads can contain these placeholders:
 
 - ``%`` stands for a name prefix that is unique to the trace.
+- ``{percent}`` stands for a percent sign.
 - ``{lane}``, with a step's name in the braces, stands for the consumer name or pin ID that the server assigned in reply
   to that step.
 - ``{pin}`` stands for the pin ID that the server assigned most recently.
@@ -28,6 +29,8 @@ from refjs.types.saved_text import as_utf8
 
 MARK: Final = "%"
 """The placeholder for a trace's unique name prefix."""
+PERCENT: Final = "{percent}"
+"""The placeholder for a percent sign."""
 
 REST: Final = "rest"
 """The name prefix that marks a polling request, which is repeated on a real server until the server's state has

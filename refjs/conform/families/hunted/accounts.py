@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import product
 from random import Random
 from typing import Final
 
@@ -181,6 +182,26 @@ def _use_quota(
                 trace.publish(random.choice(("%S", name)), "x" * random.choice((10, 300, 450)))
 
 
+def _at_the_limit(limit: str, value: int, storage: str) -> Case:
+    """Repeat each request at a limit, because a repeated request must not be counted twice."""
+    trace = TraceBuilder()
+    trace.restart(setup=Setup(accounts=(Account(name="A", limits=Limits(**{limit: value})),)))  # type: ignore[arg-type]
+    # Without an account limit, the result for a huge size would depend on the size of the server's machine.
+    large = 2**63 - 1 if limit == {"file": "max_storage", "memory": "max_memory"}[storage] else 2000
+    for name, size in (("%S", 500), ("%T", 500), ("%U", large)):
+        for _ in range(2):
+            trace.create(name, storage=storage, subjects=[name], max_bytes=size)
+        trace.publish(name, "x" * 300)
+    for changed in (500, 400, 1000, large, None):
+        trace.update(storage=storage, subjects=["%S"], max_bytes=changed)
+    for name in "CCDDE":
+        create_consumer(trace, {"ack_wait": FAR, "description": trace.lane("request")}, name)
+    trace.ask("STREAM.DELETE.%T")
+    trace.create("%V", storage=storage, subjects=["%V"], max_bytes=500)
+    title = "An account repeats and changes its requests at a limit."
+    return trace.case(f"accounts/at the limit/{limit}={value}/{storage}", title, "STR-ACC-001")
+
+
 def _server_limits(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
     account = Account(name="A", limits=Limits(max_ack_pending=random.choice((-1, 3, 10))))
     trace.restart(setup=Setup(accounts=(account,), max_ack_pending=5, max_request_batch=4))
@@ -210,6 +231,8 @@ _SCENES: Final[Mapping[str, tuple[Callable[..., None], int, str, str]]] = {
 
 def cases() -> Iterator[Case]:
     """Yield a fixed number of random cases of each kind. Every second case kills the server."""
+    for (limit, values), storage in product(_LIMITS.items(), ("file", "memory")):
+        yield from (_at_the_limit(limit, value, storage) for value in values)
     for name, (scene, share, title, rule) in _SCENES.items():
         for number in range(max(share * _EACH, 2)):
             trace = TraceBuilder()

@@ -1,7 +1,8 @@
 """Extends a sample of the ordinary test cases with a comparison of all visible state, also after restarts and kills.
 
 An ordinary case checks only the responses that its rule is about, usually with memory storage. Its extension uses file
-storage, and then reads every stream and consumer, publishes again, and reads them once more.
+storage, and then reads every stream and consumer, publishes again, and reads them once more. Another
+sample also receives the advisories.
 """
 
 from __future__ import annotations
@@ -17,6 +18,7 @@ from refjs.conform.endpoint import PUBLISH, endpoint_of
 from refjs.conform.families.hunted.steps import restart
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, TraceBuilder, needs_time
+from refjs.conform.traces.compare import UNORDERED
 from refjs.conform.traces.stream_traces import depends_on_time
 from refjs.conform.traces.trace import Request, Step, Trace, has_restarts
 
@@ -66,6 +68,8 @@ def cases() -> Iterator[Case]:
         number = crc32(case.name.encode(errors="replace")) % _SAMPLE
         if number < len(endings) and _is_suitable(case, endings[number][1]):
             yield _extended(case, *endings[number])
+        elif (number == len(endings) or "/batches/" in case.name) and _is_observable(case):
+            yield _observed(case)
 
 
 def _is_suitable(case: Case, kills: Sequence[bool]) -> bool:
@@ -75,6 +79,11 @@ def _is_suitable(case: Case, kills: Sequence[bool]) -> bool:
     if _OVERLAPPING in case.name:
         return False
     return not kills or not (case.name.startswith(_RACING) or _is_mishandled(trace, kills))
+
+
+def _is_observable(case: Case) -> bool:
+    """Exclude filtered purges, for which nats-server can publish an additional advisory (docs/divergences.md)."""
+    return _is_suitable(case, ()) and not case.name.startswith("consumers/purges/")
 
 
 def _is_mishandled(trace: Trace, kills: Sequence[bool]) -> bool:
@@ -124,6 +133,18 @@ def _extended(case: Case, ending: str, kills: Sequence[bool]) -> Case:
     rules = ("STR-SEQ-004", *case.rules) if kills else case.rules
     title = f"The state survives a {ending} after this case: {case.title}" if kills else case.title
     return trace.case(f"audits/{ending}/{case.name}", title, *rules)
+
+
+def _observed(case: Case) -> Case:
+    """Return a copy of a case that also receives the advisories about its first stream and that stream's consumers."""
+    trace = TraceBuilder()
+    trace.subscribe("$JS.EVENT.ADVISORY.STREAM.*.%S", lane=f"{UNORDERED} stream events")
+    trace.subscribe("$JS.EVENT.*.CONSUMER.*.%S.*", lane=f"{UNORDERED} consumer events")
+    delay = trace.now
+    for step in case.trace.steps:
+        trace.now = step.at + delay
+        trace.add(replace(step, at=trace.now))
+    return trace.case(f"audits/advisories/{case.name}", case.title, "EVT-GEN-001", *case.rules)
 
 
 def _filed(step: Step) -> Step:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from itertools import product
 from random import Random
 from typing import Final
 
@@ -15,6 +16,8 @@ _EACH: Final = 60
 _MESSAGES: Final = 12
 _TOKENS: Final = ("a", "b", "ab")
 """One token is a prefix of another, which matters to servers that index subjects in a radix tree."""
+_MALFORMED: Final = ("%.>.b", "%.>.>", "%.*.>.a", "%.a..b", "%.a.", "%.a.>b", "%.*b.b")
+"""Filters that are invalid, or whose wildcard characters are literals."""
 
 
 def _subject(random: Random) -> str:
@@ -97,7 +100,17 @@ _USES: Final[Mapping[str, tuple[Callable[[TraceBuilder, Sequence[str]], None], s
 
 
 def cases() -> Iterator[Case]:
-    """Yield a fixed number of random cases for each use of filters."""
+    """Yield a fixed number of random cases for each use of filters, and a case for each malformed filter."""
+    for name, subject, storage in product(_USES, _MALFORMED, STORAGES):
+        if (name, storage) == ("multi_last", "file") and ".>." in subject:
+            continue  # nats-server ignores the tokens after the arrow (docs/divergences.md).
+        trace = TraceBuilder()
+        trace.create(storage=storage, retention="workqueue" if name == "workqueue" else "limits", allow_direct=True)
+        for each in ("%.a", "%.a.b", "%.b.b", "%.a.b.a"):
+            trace.publish(each, "x")
+        _USES[name][0](trace, [subject])
+        title = f"{_USES[name][1]}, with a malformed filter."
+        yield trace.case(f"filters/{name}/{subject}/{storage}", title, _USES[name][2])
     for name, (use, action, rule) in _USES.items():
         for number in range(_EACH):
             random, trace = chance(f"filters {name}", number), TraceBuilder()

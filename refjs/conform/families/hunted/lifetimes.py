@@ -22,6 +22,8 @@ _BLOCKS: Final[Object] = {"max_bytes": 124_000}
 _LARGE: Final = "x" * 4_000
 _MOST: Final = 28
 """The largest number of messages in one case, which keeps the stream below its size limit."""
+_UNREAD: Final = 3
+"""One history in this many reads the stream only at its end."""
 _HARMLESS_UPDATES: Final[Sequence[Object]] = (
     {"description": "changed"},
     {"metadata": {"owner": "team"}},
@@ -73,6 +75,8 @@ class _Lifetime:
         self._chance = chance(f"lifetimes {theme}", seed)
         self._is_large = self._chance.choice((False, True)) or theme == "thinning"
         self._config: Object = {"storage": "file", "allow_rollup_hdrs": True, **(_BLOCKS if self._is_large else {})}
+        if self._is_large and variant % 2:
+            self._config["compression"] = "s2"
         self._published = 0
         self._limit = _LIMITS[variant % len(_LIMITS)]
         self._lowest = _MOST
@@ -86,10 +90,11 @@ class _Lifetime:
             for _ in range(self._chance.randint(1, 3)):
                 self._change()
             restart(self.trace, kill=kill, setup=setup)
-            self._look()
+            # A read loads the stored messages, which can hide a bug in the first write after a restart.
+            self._look(TraceBuilder() if variant % _UNREAD == 1 else self.trace)
         self.trace.publish("%.a", "last")
         self.trace.wait(100)
-        self._look()
+        self._look(self.trace)
 
     def _create(self) -> None:
         if self._theme in {"workqueue", "interest"}:
@@ -163,9 +168,10 @@ class _Lifetime:
         for _ in range(self._chance.randint(0, 3)):
             self.trace.ack("%S.C", self._chance.randrange(12), self._chance.choice(("+ACK", "+ACK", "+TERM")))
 
-    def _look(self) -> None:
+    def _look(self, trace: TraceBuilder) -> None:
         stream = "%T" if self._theme in {"source", "mirror"} else "%S"
-        self.trace.look(stream)
-        self.trace.ask(f"STREAM.MSG.GET.{stream}", {"last_by_subj": self._chance.choice(_SUBJECTS)})
+        trace.look(stream)
+        trace.ask(f"STREAM.MSG.GET.{stream}", {"last_by_subj": self._chance.choice(_SUBJECTS)})
+        trace.ask(f"STREAM.MSG.GET.{stream}", {"seq": 1, "next_by_subj": "%.>"})
         if self._theme in {"consumers", "workqueue", "interest"}:
-            self.trace.ask("CONSUMER.INFO.%S.C")
+            trace.ask("CONSUMER.INFO.%S.C")

@@ -9,6 +9,7 @@ from typing import Final
 from refjs.conform.families.consumers.requests import FAR, create_consumer, info, publish, pull
 from refjs.conform.families.streams.shapes import STORAGES
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
+from refjs.conform.traces.trace import PERCENT
 
 _TOKENS: Final = {
     "an accent": "caf\u00e9",
@@ -22,6 +23,8 @@ _TOKENS: Final = {
     "an inner asterisk": "a*b",
     "an inner arrow": "a>b",
     "a dollar sign": "$1",
+    "a percent sign": f"a{PERCENT}b",
+    "a format verb": f"a{PERCENT}s{PERCENT}d",
     "a colon": "a:b",
     "an at sign": "a@b",
     "a control character": "a\x01b",
@@ -60,6 +63,10 @@ def _stream_name(trace: TraceBuilder, text: str, storage: str) -> None:
     trace.publish("%.a", "x", headers={"Nats-Expected-Stream": f"%{text}"})
     trace.publish("%.a", "x", headers={"Nats-Expected-Stream": "other"})
     trace.ask("STREAM.NAMES", {"subject": "%.a"})
+    consumer: Object = {"durable_name": "C", "ack_policy": "explicit", "ack_wait": FAR}
+    trace.ask(f"CONSUMER.CREATE.%{text}.C", {"stream_name": f"%{text}", "config": consumer})
+    trace.ask(f"CONSUMER.MSG.NEXT.%{text}.C", {"batch": 1})
+    trace.ack(f"%{text}.C", 0)
     trace.look(f"%{text}")
 
 
@@ -68,6 +75,8 @@ def _consumer_name(trace: TraceBuilder, text: str, storage: str) -> None:
     publish(trace, "a")
     create_consumer(trace, {"ack_wait": FAR}, text)
     trace.ask("CONSUMER.NAMES.%S")
+    pull(trace, 1, text)
+    trace.ack(f"%S.{text}", 0)
     info(trace, text)
     trace.ask(f"CONSUMER.DELETE.%S.{text}")
 

@@ -11,7 +11,7 @@ from typing import Final
 
 from refjs.conform.families.consumers.requests import FAR, create_consumer, info, ms, publish, pull
 from refjs.conform.families.hunted.steps import take
-from refjs.conform.traces.builder import Case, TraceBuilder
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _TIMER: Final = 600
 _GAP: Final = 100
@@ -100,8 +100,36 @@ _TIMERS: Final[Mapping[str, tuple[Callable[[TraceBuilder], Iterator[None]], str]
 """Each scenario starts its timer, yields for the traffic, and then checks the result."""
 
 
+_REARMING: Final[Mapping[str, tuple[Object, Mapping[str, str], str]]] = {
+    "A message expires": ({"max_age": ms(_TIMER)}, {}, "STR-LIM-010"),
+    "A message reaches its TTL": ({"allow_msg_ttl": True}, {"Nats-TTL": "1s"}, "STR-TTL-001"),
+    "A schedule fires": (
+        {"allow_msg_schedules": True},
+        {"Nats-Schedule": "@at 2020-01-01T00:00:00Z", "Nats-Schedule-Target": "%.target"},
+        "STR-SCH-001",
+    ),
+}
+"""The stream settings and the headers with which every publish starts a timer, and the rule for that timer."""
+_DENSE: Final = 140
+"""The number of publishes without a pause, which together outlast the timer."""
+
+
+def _rearmed(event: str, storage: str) -> Case:
+    """Build a case in which each publish starts the same kind of timer, at shorter intervals than a server's tick."""
+    config, headers, rule = _REARMING[event]
+    trace = TraceBuilder()
+    trace.create(storage=storage, **config)
+    trace.publish("%.first", "x", headers=headers)
+    trace.wait(1)  # The pause makes a hunt play the case on schedule.
+    for number in range(_DENSE):
+        trace.publish(f"%.later{number}", "x", "", headers=headers)
+    trace.ask("STREAM.MSG.GET.%S", {"last_by_subj": "%.first"})
+    return trace.case(f"traffic/{event}/dense/{storage}", f"{event} on time while others follow closely.", rule)
+
+
 def cases() -> Iterator[Case]:
     """Yield a case for each timer and each kind of traffic."""
+    yield from (_rearmed(event, storage) for event, storage in product(_REARMING, ("memory", "file")))
     for (event, (scene, rule)), (kind, send) in product(_TIMERS.items(), _TRAFFIC.items()):
         trace = TraceBuilder()
         for _ in scene(trace):

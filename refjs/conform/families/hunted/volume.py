@@ -18,6 +18,7 @@ _LOADS: Final[Mapping[str, tuple[Sequence[str], int, Object]]] = {
     "subjects that differ in one character": ([f"%.k{each}.v" for each in _CHARACTERS], 1, {}),
     "long subjects": ([f"%.k{'x' * 250 * (number % 5)}{number % 3}.v" for number in range(30)], 1, {}),
     "megabytes of data": ([f"%.k{number % 3}.v" for number in range(12)], 400_000, {"max_bytes": 6_000_000}),
+    "compressed megabytes": ([f"%.k{number % 3}.v" for number in range(24)], 400_000, {"compression": "s2"}),
 }
 """The subjects, the payload size and the stream settings of each load. A size limit makes storage blocks small."""
 
@@ -32,6 +33,10 @@ def _purge(trace: TraceBuilder, subjects: Sequence[str], _config: Object) -> Non
     trace.ask("STREAM.PURGE.%S", {"filter": "%.*.v", "keep": len(subjects) // 3})
 
 
+def _shorten(trace: TraceBuilder, subjects: Sequence[str], _config: Object) -> None:
+    trace.ask("STREAM.PURGE.%S", {"seq": len(subjects) * 2 // 3})
+
+
 def _lower(trace: TraceBuilder, subjects: Sequence[str], config: Object) -> None:
     trace.update(**config, max_msgs_per_subject=2, max_msgs=len(subjects) // 2)
 
@@ -39,6 +44,7 @@ def _lower(trace: TraceBuilder, subjects: Sequence[str], config: Object) -> None
 _CHANGES: Final[Mapping[str, tuple[Callable[[TraceBuilder, Sequence[str], Object], None], str]]] = {
     "many deletes": (_thin_out, "STR-MDEL-004"),
     "filtered purges": (_purge, "STR-PRG-007"),
+    "a purge of most messages": (_shorten, "STR-PRG-004"),
     "lowered limits": (_lower, "STR-UPD-007"),
 }
 
