@@ -10,7 +10,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from enum import Enum, unique
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Final
@@ -20,6 +20,7 @@ from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 
 ROOT: Final = Path(__file__).resolve().parents[1]
 COMPILED: Final = ROOT / "build" / "compiled"
+INTERPRETED: Final = "refjs"
 _RUN_SECONDS: Final = 300
 _KIBIBYTE: Final = 1024
 _MEBIBYTE: Final = 1 << 20
@@ -35,10 +36,14 @@ class MeasurementError(Exception):
 
 @dataclass(frozen=True)
 class Target:
-    """Someone to measure; ``start`` makes a server, with this configuration, that is not running yet."""
+    """A server program to measure. ``kind`` takes the arguments of ``ServerProcess``."""
 
     name: str
-    start: Callable[[str], ServerProcess]
+    kind: Callable[..., ServerProcess]
+
+    def start(self, config: str) -> ServerProcess:
+        """Return a server with this configuration, which is not running yet."""
+        return self.kind(config=config)
 
 
 @dataclass(frozen=True)
@@ -81,21 +86,23 @@ class Row:
         return statistics.median(self.figures[target]) if self.figures.get(target) else None
 
     def ratio(self, target: str, reference: str) -> float | None:
-        """Return how many times better than ``reference``: 1 is par, more is better, whatever the unit."""
-        mine, theirs = self.median(target), self.median(reference)
-        if not mine or not theirs:
-            return None
-        return mine / theirs if self.case.better is Better.HIGHER else theirs / mine
+        """Return the median of ``ratios``, or None if a figure is missing."""
+        ratios = self.ratios(target, reference)
+        return statistics.median(ratios) if ratios else None
+
+    def ratios(self, target: str, reference: str) -> list[float]:
+        """Return how many times better than ``reference`` the target was in each repetition, whatever the unit."""
+        pairs = zip(self.figures.get(target, ()), self.figures.get(reference, ()), strict=False)
+        is_rate = self.case.better is Better.HIGHER
+        return [mine / theirs if is_rate else theirs / mine for mine, theirs in pairs if mine and theirs]
 
 
 def targets(nats_server: Path | None) -> list[Target]:
     """Return who can be measured here, the reference first."""
-    found = (
-        [] if nats_server is None else [Target("nats-server", lambda text: RealServer(binary=nats_server, config=text))]
-    )
-    found.append(Target("refjs", lambda text: RefjsServer(config=text)))
+    found = [] if nats_server is None else [Target("nats-server", partial(RealServer, binary=nats_server))]
+    found.append(Target(INTERPRETED, RefjsServer))
     if (COMPILED / ".compiled").exists():
-        found.append(Target("refjs compiled", lambda text: RefjsServer(package_root=COMPILED, config=text)))
+        found.append(Target("refjs compiled", partial(RefjsServer, package_root=COMPILED)))
     return found
 
 

@@ -21,10 +21,10 @@ class Headline(NamedTuple):
 
 _SERVER: Final = ("refjs", "refjs compiled", "nats-server")
 HEADLINES: Final = (
-    Headline("core publish to subscribe, msg/s", "benchmarks.md", "core publish to subscribe", _SERVER),
-    Headline("JetStream publish to a stream on disk, msg/s", "benchmarks.md", "... to a stream on disk", _SERVER),
-    Headline("pull and acknowledge in batches, msg/s", "benchmarks.md", "pull in batches, each acknowledged", _SERVER),
-    Headline("start until a client receives INFO, ms", "benchmarks.md", "start until a client has INFO", _SERVER),
+    *(
+        Headline(f"{row}, msg/s", "benchmarks.md", row, _SERVER)
+        for row in ("`pub` to `sub`", "`js pub async`", "`js consume`", "`js ordered`", "three replicas: `js pub sync`")
+    ),
     Headline(
         "simulated clusters, two minutes of chaos each, runs/s",
         "benchmarks.md",

@@ -15,12 +15,12 @@ from typing import Final
 
 import pytest
 
+from benchmarks.nats_bench import NATS_COMMAND
 from tests.support.missing_tools import reason, require
 
 PROGRAMS: Final = Path(__file__).parents[1] / "interop" / "programs"
 BUILD: Final = Path(__file__).parents[2] / "build" / "interop"
 EXAMPLES: Final = Path(__file__).parents[2] / "examples"
-NATS_COMMAND: Final = "github.com/nats-io/natscli/nats@v0.5.1"
 BROWSERS: Final = ("chromium", "chromium-browser", "google-chrome", "chromium-headless-shell")
 PROMETHEUS_EXPORTER: Final = "github.com/nats-io/prometheus-nats-exporter@v0.20.2"
 SURVEYOR: Final = "github.com/nats-io/nats-surveyor@v0.9.11"
