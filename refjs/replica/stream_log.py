@@ -181,6 +181,8 @@ class StreamLog(Log[GroupEntry]):
         self.lines += former.lines
         for error in lost:
             self._log_line(Level.ERROR, error)
+        if lost:
+            recount(self.replica)
         self.checkpoint()
         return not lost
 

@@ -439,3 +439,22 @@ def test_a_deletion_is_synced_before_it_is_answered() -> None:
     for endpoint, body in (("CREATE", {"name": "S", "subjects": ["s"]}), ("DELETE", None)):
         assert "error" not in ask(client, f"STREAM.{endpoint}.S", body)
         assert disk.is_synced, endpoint
+
+
+@pytest.mark.req("CFG-JS-005")
+def test_a_consumer_forgets_the_messages_that_a_change_of_the_key_could_not_copy() -> None:
+    disk = MemoryDisk()
+    log = opened(disk)
+    log.propose(CreateConsumer("C", encode_config(ConsumerConfig(name="C", ack_policy=AckPolicy.EXPLICIT)), 1))
+    for number in range(1, 6):
+        publish(log, number)
+    log.checkpoint()
+    log.checkpoint()
+    for name in disk.list(HOME):
+        disk.replace(name, disk.read(name).replace(b"body 4", b"BODY 4"))
+    copy = StreamLog(disk, f"{HOME}~new", "'S'", None)
+    copy.open(CONFIG, 1, DEFAULT)
+    assert not copy.take_over(opened(disk))
+    assert sorted(held(copy)) == [1, 2, 3, 5]
+    assert copy.replica.consumers["C"].num_pending == 4
+    copy.replica.check_invariants()
