@@ -144,6 +144,29 @@ def test_messages_lost_in_a_restart_are_not_filed_under_a_purge() -> None:
     assert len({each.id for each in findings}) == 2
 
 
+def test_wrong_creation_times_of_one_kind_of_object_are_one_finding() -> None:
+    """No setting affects a creation time, so tests with unrelated settings show the same bug."""
+    late = [
+        failure_of(trace, lambda heard: heard[0]["json"].update(created="@5000"))
+        for trace in (_purged(keep=1), _restarted())
+    ]
+    [finding] = findings_of(late)
+    assert len(finding.failures) == 2
+    assert (
+        sentence(late[1]) == "After a restart, the time in `created` was 5 s too late in the response to STREAM.INFO."
+    )
+
+
+def test_an_empty_message_is_described_in_words() -> None:
+    failure = failure_of(_purged(), list.clear)
+    silent = replace(failure, expected=[{"text": ""}])
+    assert sentence(silent).endswith("got no response. It should have received an empty message.")
+    other = replace(failure, place="[0].json", expected={"val": "2"}, came="")
+    assert sentence(other).endswith(
+        'payload was empty in the response to STREAM.INFO. It should have been {"val": "2"}.'
+    )
+
+
 def test_every_failed_vector_is_in_a_finding_that_cites_its_own_rule() -> None:
     """Several unrelated faults give one finding each, in the order of their levels."""
     names = ("wrong code for a wrong stream", "no max_payload", "duplicates not flagged", "no +OK")

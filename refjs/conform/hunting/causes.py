@@ -29,7 +29,8 @@ class Cause:
         self.minimal = minimal
         self.explains = 1
         self.symptom = symptom_of(finding)
-        self.parts = features(finding.trace.steps)
+        # No setting affects a creation time, so one trace explains all others with that symptom.
+        self.parts = frozenset[str]() if is_creation_time(finding.mismatch) else features(finding.trace.steps)
 
 
 @final

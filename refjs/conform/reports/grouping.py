@@ -37,6 +37,7 @@ NEVER_RIGHT: Final = "no vector got this right"
 CONTAINS: Final = "same symptom, and the test contains a simpler failing test"
 SAME_TRIGGER: Final = "the test contains a minimal failing trace"
 SAME_RELEASES: Final = "same rule, and the same nats-server releases fail it"
+SAME_CREATION: Final = "wrong creation time of the same kind of object"
 SAME_STACK: Final = "same stack trace"
 CONSEQUENCE: Final = "occurs only together with the main failure"
 
@@ -159,6 +160,7 @@ def _link_tests(nodes: Sequence[_Node], passes: Passes) -> None:
     specific = [node for node in nodes if node.symptom.expected not in GENERIC_CODES]
     _join_equal(specific, lambda node: (node.rule, node.check) if node.rule else None, SAME_RULE)
     _join_equal(nodes, _wrong_error, SAME_ERROR)
+    _join_equal(nodes, _wrong_creation_time, SAME_CREATION)
     _join_equal(specific, lambda node: _never_right(node, passes), NEVER_RIGHT)
     for alike in _grouped(nodes, lambda node: node.symptom if node.symptom.field else node.check):
         _link_to_simpler(alike, passes)
@@ -179,6 +181,11 @@ def _wrong_error(node: _Node) -> Hashable:
         description = str(contrast_of(node.failure).actual) if symptom.actual in GENERIC_CODES else ""
         return symptom, _NUMBER.sub("", description)
     return None
+
+
+def _wrong_creation_time(node: _Node) -> Hashable:
+    """Return a key for failures in the creation time of a stream or consumer, which no setting affects."""
+    return node.symptom if (node.symptom.field, node.symptom.kind) == ("created", Kind.TIMING) else None
 
 
 def _never_right(node: _Node, passes: Passes) -> Hashable:

@@ -115,6 +115,8 @@ def _of_outcome(failure: Deviation, step: Step | None, contrast: Contrast) -> st
             refusal = error_of(list(failure.reference))
             should = f"only have been refused with {refusal}" if refusal else "have received nothing more"
             return f"{who} received {_message(actual)}. It should {should}."
+        case Kind.VALUE if failure.place.endswith(".json"):
+            return f"the payload was {shown(actual)} in {_location(step)}. It should have been {shown(expected)}."
         case _:
             return _of_protocol(failure)
 
@@ -163,7 +165,7 @@ def _of_fields(failure: Deviation, step: Step | None, contrast: Contrast) -> str
         return _of_timing(failure, step, field)
     if field in _STORED:
         return _of_stored(failure, field, contrast)
-    where = f"the message for {name_of_step(step)}" if _receives(step) else f"the response to {name_of_step(step)}"
+    where = _location(step)
     if field.startswith("info."):
         where, field = "INFO", field.removeprefix("info.")
     name = _PARTS.get(field) or (f"the header `{field[8:]}`" if field.startswith("headers.") else f"`{field}`")
@@ -191,10 +193,14 @@ def _of_timing(failure: Deviation, step: Step | None, field: str) -> str:
     amount = f"{abs(delay)} ms" if abs(delay) < _SECOND else f"{round(abs(delay) / _SECOND, 1):g} s"
     direction = "late" if delay > 0 else "early"
     is_advisory = any(".advisory." in str(body_of(each).get("type")) for each in failure.reference)
-    what = "the advisory" if is_advisory else f"the message for {name_of_step(step)}"
+    what = "the advisory" if is_advisory else _location(step)
     if field == "at":
         return f"{what} arrived {amount} too {direction}."
     return f"the time in `{field}` was {amount} too {direction} in {what}."
+
+
+def _location(step: Step | None) -> str:
+    return f"the message for {name_of_step(step)}" if _receives(step) else f"the response to {name_of_step(step)}"
 
 
 def _receives(step: Step | None) -> bool:
@@ -214,6 +220,8 @@ def _message(value: Json) -> str:
         value = value.get("json", value.get("text"))
     if isinstance(value, str) and re.match(r"\d{3,5}\b ", value):
         return f"the error {value}"
+    if value == "":
+        return "an empty message"
     return "a message" if value in ("a message", {}) else f"the message {shown(value)}"
 
 
