@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from enum import Enum, unique
-from itertools import combinations, count, islice
+from itertools import combinations, count, islice, zip_longest
 from operator import itemgetter
 from random import Random
 from typing import Final
@@ -70,13 +70,18 @@ def need_of(trace: Trace) -> Need:
 def generated(need: Need, profile: Profile, seed: int, part: Part = Part.ALL) -> Iterator[Case]:
     """Yield the generated test cases that require ``need`` and apply to the given release, shuffled by ``seed``.
 
-    Cases for different rules alternate, so that even a short search covers every rule.
+    Cases for different rules alternate, so that even a short search covers every rule. The cases with unusual inputs
+    alternate with the far more numerous ordinary ones, because they resemble no vector.
     """
-    families = hunted.CONFIGURING if part is Part.SETUPS else (*FAMILIES, *hunted.FAMILIES)
-    needed = (case for family in families for case in family() if need_of(case.trace) is need)
-    chosen = [case for case in needed if part.includes(case.trace) and applies_to(case.trace, profile)]
-    Random(seed).shuffle(chosen)  # noqa: S311 - not a secret
-    chosen = _in_turns(_in_turns(chosen, lambda case: case.title), lambda case: case.rules[0])
+    ordinary = () if part is Part.SETUPS else (*FAMILIES, hunted.audits.cases)
+    unusual = hunted.CONFIGURING if part is Part.SETUPS else [each for each in hunted.FAMILIES if each not in ordinary]
+    orders: list[list[Case]] = []
+    for families in (unusual, ordinary):
+        needed = (case for family in families for case in family() if need_of(case.trace) is need)
+        cases = [case for case in needed if part.includes(case.trace) and applies_to(case.trace, profile)]
+        Random(seed).shuffle(cases)  # noqa: S311 - not a secret
+        orders.append(_in_turns(_in_turns(cases, lambda case: case.title), lambda case: case.rules[0]))
+    chosen = [case for pair in zip_longest(*orders) for case in pair if case is not None]
     yield from _in_batches(chosen) if need is Need.RESTARTS else chosen
 
 

@@ -7,7 +7,7 @@ from itertools import product
 from random import Random
 from typing import Final
 
-from refjs.conform.families.consumers.requests import FAR, create_consumer, info, pull
+from refjs.conform.families.consumers.requests import FAR, create_consumer, info, publish, pull
 from refjs.conform.families.hunted.steps import chance, restart, take
 from refjs.conform.traces.builder import Case, Object, TraceBuilder
 from refjs.conform.traces.setup import Account, Import, Limits, Setup
@@ -88,6 +88,42 @@ def _imported_api(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
         trace.ask("STREAM.MSG.GET.%S", {"seq": 1})
         trace.look()
         info(trace)
+
+
+_ENDPOINTS: Final[Mapping[str, Object | None]] = {
+    "STREAM.INFO.%S": None,
+    "STREAM.NAMES": None,
+    "STREAM.LIST": None,
+    "STREAM.PURGE.%S": {"keep": 1},
+    "STREAM.MSG.GET.%S": {"seq": 1},
+    "STREAM.MSG.DELETE.%S": {"seq": 1},
+    "STREAM.DELETE.%S": None,
+    "DIRECT.GET.%S": {"seq": 1, "batch": 2},
+    "DIRECT.GET.%S.%.a": None,
+    "CONSUMER.INFO.%S.C": None,
+    "CONSUMER.NAMES.%S": None,
+    "CONSUMER.LIST.%S": None,
+    "CONSUMER.MSG.NEXT.%S.C": {"batch": 2},
+    "CONSUMER.PAUSE.%S.C": None,
+    "CONSUMER.RESET.%S.C": None,
+    "CONSUMER.DELETE.%S.C": None,
+}
+
+
+def _imported_endpoint(endpoint: str) -> Case:
+    """Import only one endpoint. A server may send its response from another account than those of other endpoints."""
+    trace = TraceBuilder()
+    imports = (Import(kind="service", account="A", subject=f"$JS.API.{endpoint}", to="other%"),)
+    trace.restart(setup=Setup(accounts=(Account(name="A"), Account(name="B", limits=None, imports=imports))))
+    trace.create(allow_direct=True)
+    publish(trace, "aba")
+    create_consumer(trace, {"ack_wait": FAR})
+    trace.account = "B"
+    trace.request(trace.lane("ask"), "other%", body=_ENDPOINTS[endpoint])
+    trace.account = ""
+    trace.ask(endpoint, _ENDPOINTS[endpoint])
+    title = "An account imports one endpoint of another account's JetStream API."
+    return trace.case(f"accounts/endpoint/{endpoint}", title, "PRO-ACC-004")
 
 
 def _imported_messages(trace: TraceBuilder, random: Random, *, kill: bool) -> None:
@@ -231,6 +267,7 @@ _SCENES: Final[Mapping[str, tuple[Callable[..., None], int, str, str]]] = {
 
 def cases() -> Iterator[Case]:
     """Yield a fixed number of random cases of each kind. Every second case kills the server."""
+    yield from map(_imported_endpoint, _ENDPOINTS)
     for (limit, values), storage in product(_LIMITS.items(), ("file", "memory")):
         yield from (_at_the_limit(limit, value, storage) for value in values)
     for name, (scene, share, title, rule) in _SCENES.items():

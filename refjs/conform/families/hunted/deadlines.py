@@ -56,6 +56,14 @@ def _duplicate_window(trace: TraceBuilder) -> Iterator[None]:
         trace.publish(f"%.{subject}", "x", headers={"Nats-Msg-Id": subject})
 
 
+def _last_id(trace: TraceBuilder) -> Iterator[None]:
+    trace.create(storage="file", duplicate_window=ms(_TIMER))
+    for subject in "ad":
+        trace.publish(f"%.{subject}", "x", headers={"Nats-Msg-Id": subject})
+    yield
+    trace.publish("%.a", "x", headers={"Nats-Expected-Last-Msg-Id": "d"})
+
+
 def _pause(trace: TraceBuilder) -> Iterator[None]:
     trace.create(storage="file")
     publish(trace, "daa")
@@ -80,6 +88,7 @@ _TIMERS: Final[Mapping[str, tuple[Callable[[TraceBuilder], Iterator[None]], str]
     "Messages reach their TTL": (_ttl(is_late=False), "STR-TTL-001"),
     "Messages reach a TTL that an update allowed": (_ttl(is_late=True), "STR-TTL-001"),
     "Message IDs are forgotten": (_duplicate_window, "STR-DUP-002"),
+    "The last message ID outlasts the duplicate window": (_last_id, "STR-EXP-006"),
     "A pause ends": (_pause, "CON-PAU-001"),
     "A message reaches max_deliver": (_max_deliver, "CON-ACK-012"),
 }

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from itertools import product
+from itertools import combinations, product
 from random import Random
 from typing import Final
 
 from refjs.conform.families.consumers.requests import FAR, create_consumer, info, pull
-from refjs.conform.families.hunted.steps import chance
+from refjs.conform.families.hunted.steps import chance, take
 from refjs.conform.families.streams.shapes import STORAGES
 from refjs.conform.traces.builder import Case, TraceBuilder
 
@@ -18,6 +18,8 @@ _TOKENS: Final = ("a", "b", "ab")
 """One token is a prefix of another, which matters to servers that index subjects in a radix tree."""
 _MALFORMED: Final = ("%.>.b", "%.>.>", "%.*.>.a", "%.a..b", "%.a.", "%.a.>b", "%.*b.b")
 """Filters that are invalid, or whose wildcard characters are literals."""
+_NEIGHBOURS: Final = ("%.a", "%.*", "%.a.>", "%.*.a", "%.a.*", "%.a.a", "%.*.*.a", "%.*.a.>")
+"""Filters that share a path in a subject tree, so that a search for one can prune the branch of another."""
 
 
 def _subject(random: Random) -> str:
@@ -99,8 +101,21 @@ _USES: Final[Mapping[str, tuple[Callable[[TraceBuilder, Sequence[str]], None], s
 }
 
 
+def _sparse(filters: tuple[str, str], subject: str) -> Case:
+    """Store many messages on one subject, so that a server searches its subject index instead of the messages."""
+    trace = TraceBuilder()
+    trace.create(storage="file")
+    for _ in range(_MESSAGES):
+        trace.publish(subject, "x")
+    create_consumer(trace, {"filter_subjects": [*filters], "ack_wait": FAR})
+    take(trace, 2)
+    title = "A consumer with two similar filters delivers the messages of a stream with one subject."
+    return trace.case(f"filters/sparse/{','.join(filters)}/{subject}", title, "CON-CFG-011")
+
+
 def cases() -> Iterator[Case]:
-    """Yield a fixed number of random cases for each use of filters, and a case for each malformed filter."""
+    """Yield random cases for each use of filters, and a case for each malformed filter and each similar pair."""
+    yield from (_sparse(pair, subject) for pair, subject in product(combinations(_NEIGHBOURS, 2), ("%.a", "%.a.a")))
     for name, subject, storage in product(_USES, _MALFORMED, STORAGES):
         if (name, storage) == ("multi_last", "file") and ".>." in subject:
             continue  # nats-server ignores the tokens after the arrow (docs/divergences.md).

@@ -7,7 +7,7 @@ from itertools import product
 from typing import Final
 
 from refjs.conform.families.consumers.requests import FAR, create_consumer, pull
-from refjs.conform.traces.builder import Case, TraceBuilder
+from refjs.conform.traces.builder import Case, Object, TraceBuilder
 
 _HEADERS: Final = {
     "Nats-Stream": "OTHER",
@@ -113,8 +113,37 @@ def _lookalike(name: str, kind: str, order: str) -> Case:
     return trace.case(f"reserved-headers/{name}/{kind}/{order}", title, "STR-PUB-001")
 
 
+_ORIGINS: Final = {
+    "null": "null",
+    "a null stream": '{"%S":null}',
+    "an empty stream": '{"%S":{}}',
+    "a null total": '{"%S":{"%.a":null}}',
+    "a total that is not a number": '{"%S":{"%.a":"x"}}',
+    "a false total": '{"%S":{"%.a":"3"}}',
+}
+"""Values of ``Nats-Counter-Sources``, which a counter stream parses when it copies the next message.
+
+refjs and nats-server differ if the value is neither an object nor null (docs/divergences.md).
+"""
+
+
+def _forged_origins(kind: str) -> Case:
+    trace = TraceBuilder()
+    trace.create(allow_msg_counter=True)
+    trace.publish("%.a", headers={"Nats-Incr": "5"})
+    trace.create("%T", subjects=["sum%"], allow_msg_counter=True)
+    trace.publish("sum%", headers={"Nats-Incr": "1", "Nats-Counter-Sources": _ORIGINS[kind]})
+    source: Object = {"name": "%S", "subject_transforms": [{"src": "%.a", "dest": "sum%"}]}
+    trace.update("%T", subjects=["sum%"], allow_msg_counter=True, sources=[source])
+    trace.wait(600)
+    trace.ask("STREAM.MSG.GET.%T", {"last_by_subj": "sum%"})
+    title = "A counter copies a source after a client has set the totals of its sources."
+    return trace.case(f"reserved-headers/Nats-Counter-Sources/{kind}", title, "STR-CTR-004")
+
+
 def cases() -> Iterator[Case]:
     """Yield a case for each reserved header and each way in which a server passes on a message."""
+    yield from map(_forged_origins, _ORIGINS)
     for name, kind, order in product(_ACTED_ON, _LOOKALIKES, ("alone", "first", "last")):
         yield _lookalike(name, kind, order)
     for (name, value), (action, (use, rule)) in product(_HEADERS.items(), _USES.items()):

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import product
 from typing import Final
 
+from refjs.conform.families.consumers.requests import FAR, create_consumer, info, publish
 from refjs.conform.families.hunted.lifetimes import history
-from refjs.conform.traces.builder import Case
+from refjs.conform.families.hunted.steps import restart, take
+from refjs.conform.traces.builder import Case, TraceBuilder
 from refjs.conform.traces.setup import Account, Setup
 
 _EACH: Final = 8
@@ -51,10 +54,51 @@ _CHANGES: Final[Mapping[str, tuple[Sequence[Setup | None], str]]] = {
 }
 """The set-ups for a server's four starts, and the topic for the case's title. None keeps the previous set-up."""
 _KILLS: Final = ((False, False, False), (False, True, True))
+_IDLE: Final = {"plain": Setup(), "aes": _AES, "chacha": _CHACHA}
+_FILE_NAMES: Final = ("obs", "msgs", "streams", "consumers", "meta", "index", "batches", "snapshots")
+"""Names that servers give to the files and folders of a store."""
+
+
+def _idle(name: str, compression: str, kills: Sequence[bool]) -> Case:
+    """Restart without writing, so that each run must save the state that it has only recovered."""
+    trace = TraceBuilder()
+    trace.restart(setup=_IDLE[name])
+    trace.create(storage="file", compression=compression)
+    publish(trace, "aba")
+    create_consumer(trace, {"ack_wait": FAR})
+    for kill in kills:
+        restart(trace, kill=kill)
+    trace.look()
+    take(trace, 1)
+    info(trace)
+    ends = ",".join("kill" if kill else "stop" for kill in kills)
+    rule = "CFG-JS-005" if _IDLE[name].key else "STR-SEQ-004"
+    return trace.case(f"stores/idle/{name}/{compression}/{ends}", "A store survives runs that write nothing.", rule)
+
+
+def _named_like_a_file(name: str) -> Case:
+    """Use a stream and a consumer whose name a server may also use for a folder, beside others that are removed."""
+    trace = TraceBuilder()
+    trace.restart(setup=Setup(accounts=_ACCOUNT))  # The account keeps the name apart from other cases.
+    trace.create(name, storage="file", subjects=["other%"])
+    trace.publish("other%", "x")
+    trace.create(storage="file")
+    for consumer in (name, "x" * 256, "C"):
+        create_consumer(trace, {"ack_wait": FAR}, consumer)
+    trace.ask("CONSUMER.DELETE.%S.C")
+    trace.create("x" * 256, storage="file", subjects=["long%"])
+    restart(trace, kill=False)
+    trace.look(name)
+    info(trace, name)
+    title = "A stream and a consumer survive a restart if their name is that of a folder in the store."
+    return trace.case(f"stores/names/{name}", title, "STR-SEQ-004")
 
 
 def cases() -> Iterator[Case]:
-    """Yield random histories of streams and consumers for each change of the settings."""
+    """Yield idle runs, names of folders, and random histories for each change of the settings."""
+    for name, compression, kills in product(_IDLE, ("none", "s2"), ((True, False), (False, True))):
+        yield _idle(name, compression, kills)
+    yield from map(_named_like_a_file, _FILE_NAMES)
     for name, (setups, subject) in _CHANGES.items():
         rule = "CFG-JS-005" if any(setup and setup.key for setup in setups) else "STR-SEQ-004"
         is_plain = not any(setup and (setup.prev_key or setup.sync_interval) for setup in setups)

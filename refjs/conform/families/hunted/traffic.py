@@ -127,8 +127,36 @@ def _rearmed(event: str, storage: str) -> Case:
     return trace.case(f"traffic/{event}/dense/{storage}", f"{event} on time while others follow closely.", rule)
 
 
+_REMOVALS: Final[Mapping[str, tuple[Object, Callable[[TraceBuilder], object]]]] = {
+    "max_age": ({"max_age": ms(2 * _TIMER)}, lambda trace: trace.wait(2 * _TIMER)),
+    "max_msgs": ({"max_msgs": 1}, lambda trace: trace.publish("%.b", "x")),
+    "a delete": ({}, lambda trace: trace.ask("STREAM.MSG.DELETE.%S", {"seq": 1})),
+    "a purge": ({}, lambda trace: trace.ask("STREAM.PURGE.%S")),
+}
+"""The stream settings and the step for each way in which a stream loses its first message."""
+
+
+def _given_up(removal: str, retention: str) -> Case:
+    """Build a case in which a consumer gives up on a message, and the stream removes the message later."""
+    config, remove = _REMOVALS[removal]
+    trace = TraceBuilder()
+    trace.create(retention=retention, **config)
+    create_consumer(trace, {"filter_subject": "%.a", "ack_wait": ms(_TIMER // 4), "max_deliver": 2})
+    publish(trace, "a")
+    for _ in range(3):
+        take(trace, 1)
+        trace.wait(_TIMER // 2)
+    remove(trace)
+    trace.wait(_GAP)
+    trace.look()
+    info(trace)
+    title = f"A consumer forgets a message that reached max_deliver after {removal} removes the message."
+    return trace.case(f"traffic/given up/{removal}/{retention}", title, "CON-ACK-012")
+
+
 def cases() -> Iterator[Case]:
-    """Yield a case for each timer and each kind of traffic."""
+    """Yield a case for each timer and each kind of traffic, and for each removal of a message after max_deliver."""
+    yield from (_given_up(*each) for each in product(_REMOVALS, ("limits", "workqueue", "interest")))
     yield from (_rearmed(event, storage) for event, storage in product(_REARMING, ("memory", "file")))
     for (event, (scene, rule)), (kind, send) in product(_TIMERS.items(), _TRAFFIC.items()):
         trace = TraceBuilder()
