@@ -25,6 +25,7 @@ _TURN_BYTES: Final = 4 << 20
 Without these limits, a consumer with a large backlog would block all other clients.
 """
 _BITS: Final = 8
+_BURST_ENDS_AFTER: Final = SECOND
 
 
 @final
@@ -45,6 +46,8 @@ class PushDelivery(DeliveryService):
             prefix = sent_form(FLOW, engine.options, account.name, stream, consumer.name)
             self._flow_control = FlowControl(prefix, engine.rng)
         self._last_sent: Nanos = engine.now
+        self._burst_ends_at: Nanos = 0
+        """The time at which the last deliveries need a flow control request, or 0 if none is planned."""
         self._had_no_subscriber = False
         """Whether the deliver subject had no subscriber when the consumer last tried to deliver messages."""
         self._more = False
@@ -78,6 +81,8 @@ class PushDelivery(DeliveryService):
         if self._had_no_subscriber:
             self._had_no_subscriber = False
             self._pass_beats()
+            if self._burst_ends_at < self._engine.now:
+                self._burst_ends_at = 0
         size, room = 0, None if self._flow_control is None else self._flow_control.credit()
         rate_limit = self._consumer.config.rate_limit_bps
         while (room is None or size < room) and self._next_at <= self._engine.now:
@@ -92,6 +97,7 @@ class PushDelivery(DeliveryService):
             size += delivered_size(message)
         decision.targets = [target] * len(decision.messages)
         if not decision.messages:
+            self._end_burst()
             self._beat(target)
         if self._more:
             self._sent += len(decision.messages)
@@ -129,6 +135,14 @@ class PushDelivery(DeliveryService):
         if interval:
             self._last_sent += (self._engine.now - self._last_sent) // interval * interval
 
+    def _end_burst(self) -> None:
+        """Ask the client to acknowledge the last deliveries, without waiting for a slow heartbeat (CON-PSH-007)."""
+        if self._burst_ends_at and self._burst_ends_at <= self._engine.now:
+            self._burst_ends_at = 0
+            if len(self._consumer.pending) and self._flow_control is not None and not self._flow_control.asked:
+                self._ask_to_confirm()
+                self._last_sent = self._engine.now
+
     def _beat(self, target: Subject) -> None:
         """Send an idle heartbeat if nothing has been sent for one heartbeat interval (CON-PSH-003)."""
         interval = self._consumer.config.idle_heartbeat
@@ -145,7 +159,12 @@ class PushDelivery(DeliveryService):
 
     def sent(self, message: StoredMessage, target: Subject) -> None:
         self._last_sent = self._engine.now
-        if self._flow_control is not None and self._flow_control.sent(delivered_size(message)):
+        if self._flow_control is None:
+            return
+        config = self._consumer.config
+        if config.ack_policy is AckPolicy.FLOW_CONTROL and config.idle_heartbeat > _BURST_ENDS_AFTER:
+            self._burst_ends_at = self._engine.now + _BURST_ENDS_AFTER
+        if self._flow_control.sent(delivered_size(message)):
             self._ask_to_confirm()
 
     def finished(self) -> None:
@@ -182,7 +201,7 @@ class PushDelivery(DeliveryService):
         if self._next_at > self._engine.now:
             return self._next_at
         interval = self._consumer.config.idle_heartbeat
-        return self._last_sent + interval if interval and self.active() else None
+        return (self._burst_ends_at or self._last_sent + interval) if interval and self.active() else None
 
     def active(self) -> bool:
         return self._account.route(self.target).listens(self.target, self._group)

@@ -37,6 +37,23 @@ def test_the_heartbeat_of_flow_control_acks(release: str, kept: int) -> None:
     assert _put(client, "C", "idle_heartbeat", **config) == kept
 
 
+@pytest.mark.req("CON-PSH-007")
+def test_flow_control_acks_do_not_wait_for_a_slow_heartbeat() -> None:
+    """The request follows the last delivery after one second, and the heartbeat interval starts again."""
+    server, client = _serve("2.15.4")
+    _put(client, "C", "name", ack_policy="flow_control", deliver_subject="d", idle_heartbeat=5 * SECOND)
+    subscriber = connect(server)
+    subscriber.send(wire.sub(b"d", b"9"))
+    client.send(wire.pub(b"s.a", b"x"))
+    assert len(received(subscriber)) == 1
+    for seconds, status in ((1, b"100 FlowControl Request"), (5, b"100 Idle Heartbeat")):
+        server.advance(seconds * SECOND - 1)
+        assert received(subscriber) == []
+        server.advance(1)
+        [message] = received(subscriber)
+        assert status in message.headers
+
+
 @pytest.mark.req("CON-CFG-022")
 @pytest.mark.parametrize(("release", "after_update"), [("2.15.3", 5 * SECOND), ("2.15.4", None)])
 def test_the_default_inactive_threshold(release: str, after_update: int | None) -> None:
