@@ -144,6 +144,17 @@ def test_messages_lost_in_a_restart_are_not_filed_under_a_purge() -> None:
     assert len({each.id for each in findings}) == 2
 
 
+def test_a_refused_configuration_is_not_filed_under_a_wrong_state() -> None:
+    """The server accepted the same settings in the minimal trace, so its bug does not explain the refusal."""
+    script = Scenario(max_msgs=9)
+    refused = script.trace()
+    script.api("STREAM.INFO.%S")
+    case = Case("a", "b", ("STR-LIM-001",), refused)
+    wrong_state = replace(failure_of(script.trace(), _state(messages=3), case), minimal=True)
+    refusal = failure_of(refused, lambda heard: heard[0].update(json=_GONE), case)
+    assert len(findings_of([wrong_state, refusal])) == 2
+
+
 def test_wrong_creation_times_of_one_kind_of_object_are_one_finding() -> None:
     """No setting affects a creation time, so tests with unrelated settings show the same bug."""
     late = [

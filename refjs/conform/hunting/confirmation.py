@@ -23,8 +23,8 @@ from refjs.conform.reports.scripts import test_of
 from refjs.conform.reports.severity import ORDER
 from refjs.conform.traces.trace import has_restarts
 
-_OWN_SERVERS: Final = 3
-"""The number of reproductions that run at the same time if each one starts its own server."""
+_OWN_SERVERS: Final = 6
+"""The number of reproductions that run at the same time if each one starts its own server. They mostly wait."""
 _TRIES: Final = 3
 """The number of runs after which a finding counts as not reproduced. The later runs try the finding's other tests."""
 

@@ -233,9 +233,14 @@ def _link_to_minimal(firsts: Sequence[_Node]) -> None:
                 and other.settings <= node.settings
                 and _object_of(other) == _object_of(node)
             )
-            if other is not node and (same_rule or same_values):
+            if other is not node and _validates(node) == _validates(other) and (same_rule or same_values):
                 node.join(other, SAME_TRIGGER)
                 break
+
+
+def _validates(node: _Node) -> bool:
+    """Return whether a failure is about accepting a configuration, and not about what the configuration does."""
+    return node.symptom.request.endswith(".CONFIG")
 
 
 def _object_of(node: _Node) -> Hashable:
