@@ -169,6 +169,7 @@ def test_wrong_creation_times_of_one_kind_of_object_are_one_finding() -> None:
 
 
 def test_an_empty_message_is_described_in_words() -> None:
+    """A sentence about an empty payload has no gap where the value would be."""
     failure = failure_of(_purged(), list.clear)
     silent = replace(failure, expected=[{"text": ""}])
     assert sentence(silent).endswith("got no response. It should have received an empty message.")

@@ -443,6 +443,7 @@ def test_a_deletion_is_synced_before_it_is_answered() -> None:
 
 @pytest.mark.req("CFG-JS-005")
 def test_a_consumer_forgets_the_messages_that_a_change_of_the_key_could_not_copy() -> None:
+    """An unreadable message is neither in the copy nor counted as pending."""
     disk = MemoryDisk()
     log = opened(disk)
     log.propose(CreateConsumer("C", encode_config(ConsumerConfig(name="C", ack_policy=AckPolicy.EXPLICIT)), 1))
