@@ -143,3 +143,14 @@ def test_who_gave_up_is_reset_to_a_sequence() -> None:
     ]
     assert resets
     assert None not in resets
+
+
+def test_no_reset_skips_the_messages_of_a_work_queue() -> None:
+    """nats-server would remove the skipped messages at the restart, which a hunt would report as a deviation."""
+    targets: dict[bool, set[str]] = {True: set(), False: set()}
+    for number in range(300):
+        requests = [step for step in restart_trace(0, number).steps if isinstance(step, Request)]
+        is_work_queue = "workqueue" in str(requests[0].json)
+        targets[is_work_queue] |= {str(step.json) for step in requests if ".CONSUMER.RESET." in step.subject}
+    assert targets[True] == {"None", "{'seq': 1}"}
+    assert len(targets[False]) > len(targets[True])

@@ -59,6 +59,8 @@ def restart_trace(seed: int, number: int) -> Trace:
     steps = list(_without_old_refusals(steps))
     if overdue and _gives_up(trace.steps):
         steps = [_placed(step) for step in steps]
+    if _is_work_queue(trace.steps):
+        steps = [_without_skipping(step) for step in steps]
     count = len(steps)
     for nth, location in enumerate(sorted(chance.sample(range(4, count), chance.choice((1, 1, 2))))):
         restart = Restart(at=0, kill=bool(seed >> nth & 1))
@@ -127,6 +129,21 @@ def _placed(step: Step) -> Step:
     The default reset position is unpredictable, because nats-server may forget which messages exceeded ``max_deliver``.
     """
     if isinstance(step, Request) and step.subject.startswith(_RESET) and step.json is None:
+        return msgspec.structs.replace(step, json={"seq": 1})
+    return step
+
+
+def _is_work_queue(steps: Sequence[Step]) -> bool:
+    configs = (step.json for step in steps if isinstance(step, Request) and step.subject.startswith(_CREATE))
+    return any(isinstance(config, dict) and config["retention"] == "workqueue" for config in configs)
+
+
+def _without_skipping(step: Step) -> Step:
+    """Make a reset to an explicit sequence go back to the start of the stream.
+
+    At a restart, nats-server removes the messages of a work queue that a reset has skipped.
+    """
+    if isinstance(step, Request) and step.subject.startswith(_RESET) and step.json is not None:
         return msgspec.structs.replace(step, json={"seq": 1})
     return step
 

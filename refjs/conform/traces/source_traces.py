@@ -79,10 +79,20 @@ def write_copies(draft: Draft) -> None:
         requests.publish(draft)
     _create(draft)
     for action in draft.actions(_WEIGHTS, 4, 16):
-        action(draft)
-        _rest(draft)
+        if action is not requests.direct_get or not _has_two_responders(draft):
+            action(draft)
+            _rest(draft)
     for seq in range(1, 5):
         draft.ask(f"STREAM.MSG.GET.{_COPY}", {"seq": seq}, "get")
+
+
+def _has_two_responders(draft: Draft) -> bool:
+    """Return whether a mirror may answer a direct get with a message that its origin has already removed.
+
+    The mirror starts to answer after a delay, which only the pauses for interest or work-queue retention outlast.
+    """
+    origin, is_mirrored = draft.configs["%S"], "mirror" in draft.configs.get(_COPY, {})
+    return is_mirrored and bool(origin.get("allow_direct")) and origin["retention"] != "limits"
 
 
 def _rest(draft: Draft) -> None:
