@@ -146,7 +146,8 @@ def test_shrinking_keeps_all_set_ups_or_none(*, needs_key: bool) -> None:
 @pytest.mark.long
 def test_a_server_without_a_configuration_file_is_not_failed(monkeypatch: pytest.MonkeyPatch) -> None:
     """The search reports each kind of set-up as not tried, and finds nothing."""
-    cases = [next(accounts.cases()), next(stores.cases()), next(c for c in stores.cases() if "/upgrade/" in c.name)]
+    cases = [next(accounts.cases())]
+    cases += [next(case for case in stores.cases() if kind in case.name) for kind in ("/aes/", "/upgrade/")]
     monkeypatch.setattr("refjs.conform.hunting.search.generated", lambda *_: cases)
     sent: list[Message] = []
     command = f"{SERVE} -a 127.0.0.1 -js -p {{port}} -sd {{store}}"
