@@ -59,7 +59,7 @@ def restart_trace(seed: int, number: int) -> Trace:
     steps = list(_without_old_refusals(steps))
     if overdue and _gives_up(trace.steps):
         steps = [_placed(step) for step in steps]
-    if _is_work_queue(trace.steps):
+    if "workqueue" in _retentions(trace.steps):
         steps = [_without_skipping(step) for step in steps]
     count = len(steps)
     for nth, location in enumerate(sorted(chance.sample(range(4, count), chance.choice((1, 1, 2))))):
@@ -133,9 +133,10 @@ def _placed(step: Step) -> Step:
     return step
 
 
-def _is_work_queue(steps: Sequence[Step]) -> bool:
+def _retentions(steps: Sequence[Step]) -> list[Json]:
+    """Return the retention policy of each stream that the steps create."""
     configs = (step.json for step in steps if isinstance(step, Request) and step.subject.startswith(_CREATE))
-    return any(isinstance(config, dict) and config["retention"] == "workqueue" for config in configs)
+    return [config["retention"] for config in configs if isinstance(config, dict)]
 
 
 def _without_skipping(step: Step) -> Step:
@@ -153,11 +154,8 @@ def _removes(steps: Sequence[Step]) -> bool:
 
     If messages are removed individually, a killed nats-server can restore messages that a stream limit had removed.
     """
-    requests = [step for step in steps if isinstance(step, Request)]
-    configs = [step.json for step in requests if step.subject.startswith(_CREATE)]
-    return any(isinstance(config, dict) and config["retention"] != "limits" for config in configs) or any(
-        step.subject.startswith(_DELETE) for step in requests
-    )
+    deletes = any(isinstance(step, Request) and step.subject.startswith(_DELETE) for step in steps)
+    return deletes or any(retention != "limits" for retention in _retentions(steps))
 
 
 def _filed(step: Step, *, limited: bool) -> Step:
