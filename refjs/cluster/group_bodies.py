@@ -40,11 +40,14 @@ _INDEX_MARK: Final = b"\xff" * 10
 A full snapshot can never start with ten 0xFF bytes, because they would decode to an integer that is too large.
 """
 _VERSION: Final = 2
-"""The format version of an index snapshot. In version 1, no segment is a Raft log file."""
+"""The format version of an index snapshot. Version 2 can refer to old Raft log files as segments."""
 CHECKPOINTS: Final = "checkpoint."
 """The prefix of the files in the body store's directory that hold a large index snapshot."""
 _APART_MIN: Final = 32 << 10
-"""The size in bytes from which a snapshot gets its own file. In the log file, it would live as long as the segment."""
+"""The minimum size in bytes of a snapshot that is stored in its own file.
+
+A snapshot inside the log file would occupy disk space until the segment made from that file is deleted.
+"""
 _GATHERED_MAX: Final = 1 << 20
 _PAGES: Final = 8
 _MOVED: Final = 256

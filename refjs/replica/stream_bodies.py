@@ -82,7 +82,7 @@ class StreamBodies(BodyStore):
             return 0
 
     def compress(self) -> None:
-        """Do one step of compressing the completed segments."""
+        """Compress the next part of the oldest completed segment that is still uncompressed."""
         self.segments.compress(_NO_ORIGIN + REDUNDANT)
 
     def claim(self, location: int, size: int) -> None:

@@ -33,7 +33,7 @@ class CompactedLog:
         self._group = directory.rpartition("/")[0] + "/"
         names = sorted(disk.list(f"{directory}/"), key=lambda name: int(name.rpartition("/")[2]))
         self._kept = {name: RecordReader(name, 0, [], 0, UNSALTED) for name in names}
-        """The reader for each file in the directory. The reader of a reference reads the segment."""
+        """A reader for each file in the directory. If a file only names a segment, its reader reads that segment."""
 
     @property
     def stretches(self) -> list[RecordReader]:

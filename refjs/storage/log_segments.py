@@ -131,7 +131,7 @@ class LogSegments:
         return data
 
     def body(self, location: int, usage: SegmentUsage) -> bytes:
-        """Return the message body at ``location``. Raise ``LostBodyError`` if its entry is damaged."""
+        """Return the message body at ``location``. Raise ``LostBodyError`` if the Raft entry is damaged."""
         try:
             return Reader(self.entry(location, usage), location & (ENTRY_MAX - 1)).blob()
         except CorruptData as error:

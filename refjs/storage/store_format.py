@@ -33,7 +33,7 @@ def mark_format(disk: Disk, *, is_new: bool) -> None:
     marked = [name.removeprefix(_MARKER) for name in disk.list(_MARKER)]
     latest = max([int(each) for each in marked if each.isascii() and each.isdigit()], default=0)
     if latest > FORMAT:
-        raise WrongKey(f"the store was written by a later version of refjs (format {latest}, known: {FORMAT})")
+        raise WrongKey(f"the store was written by a later version of refjs (format {latest}, supported: {FORMAT})")
     if latest == FORMAT:
         return
     if is_new:

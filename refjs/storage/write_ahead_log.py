@@ -115,7 +115,7 @@ def _read_head(data: bytes, log: str) -> _Head | str:
     if magic not in {_MAGIC, _MAGIC_APART} or version < _UNGUARDED:
         return f"not a log of format version {VERSION}"
     if version > VERSION:
-        raise WrongKey(f"{log} was written by a later version (format {version}, known: {VERSION})")
+        raise WrongKey(f"{log} was written by a later version (format {version}, supported: {VERSION})")
     guarded = guard_size(length) if length and version > _UNGUARDED else 0
     salt = _salt(log, first_index) if version == VERSION else UNSALTED
     return _Head(first_index, _HEADER_SIZE + guarded, length, checksum, salt, magic == _MAGIC_APART)
@@ -198,7 +198,10 @@ class Wal:
         return self._size - self.begin
 
     def offset_of(self, index: int) -> int:
-        """Return the file offset of the record ``index``, the file size for ``next_index``, or else 0."""
+        """Return the file offset of the record ``index``, or 0 if the file does not hold that record.
+
+        For ``next_index``, return the end of the file, where the next record will be written.
+        """
         at = index - self.first_index
         if at == len(self._offsets):
             return self._size
@@ -485,7 +488,7 @@ class Wal:
         self._tail_unsure = False
 
     def link(self) -> None:
-        """Give the current file its second name ``keep_as``, if there is one. The next fsync makes the name durable."""
+        """Create the hard link ``keep_as`` to the log file, if that name is set. The link is durable after an fsync."""
         if self.keep_as and not self._is_linked:
             self._disk.link(self.name, self.keep_as)
             self._is_linked = True

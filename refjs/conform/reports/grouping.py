@@ -37,7 +37,7 @@ NEVER_RIGHT: Final = "no vector got this right"
 CONTAINS: Final = "same symptom, and the test contains a simpler failing test"
 SAME_TRIGGER: Final = "the test contains a minimal failing trace"
 SAME_RELEASES: Final = "same rule, and the same nats-server releases fail it"
-SAME_CREATION: Final = "wrong creation time of the same kind of object"
+SAME_CREATION: Final = "both tests show a wrong creation time"
 SAME_STACK: Final = "same stack trace"
 CONSEQUENCE: Final = "occurs only together with the main failure"
 

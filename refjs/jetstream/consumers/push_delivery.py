@@ -47,7 +47,7 @@ class PushDelivery(DeliveryService):
             self._flow_control = FlowControl(prefix, engine.rng)
         self._last_sent: Nanos = engine.now
         self._burst_ends_at: Nanos = 0
-        """The time at which the last deliveries need a flow control request, or 0 if none is planned."""
+        """The time at which to send a flow control request for the latest deliveries, or 0 if none is due."""
         self._had_no_subscriber = False
         """Whether the deliver subject had no subscriber when the consumer last tried to deliver messages."""
         self._more = False

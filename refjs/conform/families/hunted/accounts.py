@@ -111,7 +111,7 @@ _ENDPOINTS: Final[Mapping[str, Object | None]] = {
 
 
 def _imported_endpoint(endpoint: str) -> Case:
-    """Import only one endpoint. A server may send its response from another account than those of other endpoints."""
+    """Import a single endpoint, because a server can route the response of each endpoint differently."""
     trace = TraceBuilder()
     imports = (Import(kind="service", account="A", subject=f"$JS.API.{endpoint}", to="other%"),)
     trace.restart(setup=Setup(accounts=(Account(name="A"), Account(name="B", limits=None, imports=imports))))

@@ -137,7 +137,7 @@ def _forged_origins(kind: str) -> Case:
     trace.update("%T", subjects=["sum%"], allow_msg_counter=True, sources=[source])
     trace.wait(600)
     trace.ask("STREAM.MSG.GET.%T", {"last_by_subj": "sum%"})
-    title = "A counter copies a source after a client has set the totals of its sources."
+    title = "A counter stream copies from its source after a client has published a Nats-Counter-Sources header."
     return trace.case(f"reserved-headers/Nats-Counter-Sources/{kind}", title, "STR-CTR-004")
 
 

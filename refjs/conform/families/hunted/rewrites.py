@@ -47,7 +47,7 @@ def _odd_result(place: str, function: str, kind: str) -> Case:
     if place == "sources":
         trace.create("%T", subjects=None, sources=[{"name": "%S", "subject_transforms": [rewrite]}])
         trace.rest("%T")
-    title = f"The setting {place} rewrites a token that contains {kind}."
+    title = f"A subject mapping in {place} is applied to a subject token that contains {kind}."
     return trace.case(f"rewrites/{place}/{function}/{kind}", title, _RULES[place])
 
 

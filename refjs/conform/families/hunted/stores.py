@@ -60,7 +60,7 @@ _FILE_NAMES: Final = ("obs", "msgs", "streams", "consumers", "meta", "index", "b
 
 
 def _idle(name: str, compression: str, kills: Sequence[bool]) -> Case:
-    """Restart without writing, so that each run must save the state that it has only recovered."""
+    """Restart twice without a write in between, so that the server must save state that it has just recovered."""
     trace = TraceBuilder()
     trace.restart(setup=_IDLE[name])
     trace.create(storage="file", compression=compression)
@@ -73,7 +73,7 @@ def _idle(name: str, compression: str, kills: Sequence[bool]) -> Case:
     info(trace)
     ends = ",".join("kill" if kill else "stop" for kill in kills)
     rule = "CFG-JS-005" if _IDLE[name].key else "STR-SEQ-004"
-    return trace.case(f"stores/idle/{name}/{compression}/{ends}", "A store survives runs that write nothing.", rule)
+    return trace.case(f"stores/idle/{name}/{compression}/{ends}", "A stream survives two restarts in a row.", rule)
 
 
 def _named_like_a_file(name: str) -> Case:
