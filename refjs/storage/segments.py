@@ -288,7 +288,7 @@ class Segments:
         if magic != _MAGIC or itself != number:
             return begin, "the file is not a segment of this log"
         if version > VERSION:
-            raise WrongKey(f"{self.name(number)} was written by a later version (format {version}, supported: {VERSION})")
+            raise WrongKey(f"{self.name(number)} is from a later version (format {version}, supported: {VERSION})")
         if bool(is_sealed) != (self._cipher is not None):
             raise WrongKey(f"{self.name(number)} is {'' if is_sealed else 'not '}encrypted")
         if number == 1:  # The first segment has no checkpoint.
