@@ -123,6 +123,7 @@ class Broker:
         self.source = PageSource(
             self.engine, self.clients, self.leafnodes, self.jetstream, process or NoProcessInfo(now)
         )
+        self.source.claimed = self.identities.claimed
         self._info = info = ServerDescription(self.source)
         self.events = SystemEvents(self.source, info)
         self.requests = SystemRequests(self.source, info, self.events)

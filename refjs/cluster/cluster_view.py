@@ -17,6 +17,7 @@ from refjs.engine.cluster_view import ClusterView, ReplyCallback
 from refjs.engine.options import BrokerOptions
 from refjs.errors import table
 from refjs.errors.table import ApiError
+from refjs.jetstream.api.jetstream import JetStream
 from refjs.jetstream.api.stream_moves import is_placed_alike, why_it_stays
 from refjs.raft.node import Raft
 from refjs.raft.state import Role
@@ -54,11 +55,23 @@ class GroupedClusterView(ClusterView):
         """The term, log index and completion callback of each server removal that has not committed yet."""
         self.abandoned: list[str] = []
         """The Raft groups of streams whose restore from a backup failed, and which the meta leader must delete."""
+        self._old_streams: set[str] | None = None
+        """The groups of all streams that existed when this server first caught up with the metadata."""
 
     # -- queries --------------------------------------------------------------------------------------------------
 
     def groups(self) -> list[GroupView]:
-        return [_view_of(group, self._logs) for group in self._logs.groups.values()]
+        old = self._old_streams
+        return [
+            _view_of(group, self._logs, is_new=old is not None and name not in old)
+            for name, group in self._logs.groups.items()
+        ]
+
+    def note_old_streams(self, jetstream: JetStream | None) -> None:
+        """Record which streams may be older than this process. Timestamps cannot tell, because clocks differ."""
+        meta = self._logs.groups[META]
+        if self._old_streams is None and jetstream is not None and meta.catch_up.is_current(self._logs.now):
+            self._old_streams = {META, *[each.group for each in jetstream.assignments()]}
 
     def describe(self, assignment: AssignStream) -> GroupInfo:
         info = GroupInfo(self._options.cluster_name)
@@ -274,12 +287,12 @@ def _desired(assignment: AssignStream, group: Group) -> DesiredInfo:
     return desired
 
 
-def _view_of(group: Group, logs: ClusterLogs) -> GroupView:
+def _view_of(group: Group, logs: ClusterLogs, *, is_new: bool) -> GroupView:
     """Return the monitoring view of a Raft group."""
     raft, now = group.raft, logs.now
     state = raft.state
     members = [_member(raft, peer, now) for peer in raft.peers if peer != raft.me]
-    there = 1 + sum([member.current for member in members])
+    is_voter = raft.me in raft.peers and raft.me in state.members.at(raft.commit).voters
     return GroupView(
         name=group.name,
         state=_STATES.get(raft.role, "CANDIDATE"),
@@ -298,8 +311,10 @@ def _view_of(group: Group, logs: ClusterLogs) -> GroupView:
         log_bytes=state.store.entries_size,
         compacted_at=logs.meta_compacted_at if group.name == META else 0,
         is_member=raft.me in raft.peers,
-        has_quorum=there >= state.members.quorum if raft.role is Role.LEADER else bool(raft.leader),
-        heals=raft.fenced,
+        is_current=is_voter and group.catch_up.is_current(now),
+        is_new=is_new,
+        heals=group.health is not ReplicaHealth.WHOLE,
+        lacks_space=group.lacks_space,
         fault=raft.halted,
         members=members,
     )

@@ -9,12 +9,13 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, Generic, TypeVar, final
 
+from refjs.cluster.catch_up import CatchUp
 from refjs.cluster.group_bodies import GroupBodies
 from refjs.cluster.membership_change import CAUGHT_UP, MembershipProgress
 from refjs.cluster.replica_health import ReplicaHealth
 from refjs.engine.timers import Timer
 from refjs.raft.durable_state import NOBODY
-from refjs.raft.messages import Entry, EntryKind, Message, Peers, Snapshot
+from refjs.raft.messages import AppendAccepted, Entry, EntryKind, Message, Peers, Snapshot
 from refjs.raft.node import Raft
 from refjs.replica.entries import GroupEntry
 from refjs.replica.locations import has_messages
@@ -42,12 +43,14 @@ class Group:
         "_all_touched",
         "applying",
         "body_store",
+        "catch_up",
         "committed",
         "dropped",
         "erased",
         "has_changes",
         "is_damage_logged",
         "lacks_quorum",
+        "lacks_space",
         "led_since",
         "led_until",
         "name",
@@ -64,9 +67,10 @@ class Group:
         "was_leading",
     )
 
-    def __init__(self, name: str, raft: Raft, all_touched: list[Group]) -> None:
+    def __init__(self, name: str, raft: Raft, all_touched: list[Group]) -> None:  # noqa: PLR0915 - one per attribute
         self.name = name
         self.raft = raft
+        self.catch_up = CatchUp(raft.state)
         self.timer = Timer(self._on_timeout)
         self.touched = False
         self.snapshot: Snapshot | None = None
@@ -85,6 +89,8 @@ class Group:
         """The time at which this server last lost leadership, or 0 if it has never been the leader."""
         self.lacks_quorum = False
         """Whether the quorum has been lost for long enough to report it to clients (``recovery.lost_quorums``)."""
+        self.lacks_space = False
+        """Whether this follower discards new messages because the server is over its limit (``storage_limits``)."""
         self.rescued_until: Nanos = 0
         """The time at which an operator's quorum override expires, or 0 if no override is active."""
         self.wanted: Peers = ()
@@ -150,6 +156,8 @@ class Group:
             self.snapshot, self.committed = ready.snapshot, []
         if ready.committed:
             self.committed += [entry for entry in ready.committed if entry.kind is EntryKind.NORMAL]
+        if self.lacks_space:  # the leader would answer an empty acknowledgement by resending the discarded data
+            return [each for each in ready.messages if not isinstance(each, AppendAccepted) or each.match], ready.sync
         return ready.messages, ready.sync
 
     def locate(self, committed: Entry, entry: GroupEntry) -> None:
@@ -240,6 +248,7 @@ class Group:
 
     def _on_timeout(self, now: Nanos) -> None:
         self.raft.advance(now)
+        self.catch_up.note_heartbeat(now)
         self.touch()
 
 

@@ -58,6 +58,7 @@ from refjs.cluster.recovery.membership_manager import MembershipManager
 from refjs.cluster.recovery.quorum_override import QuorumOverride
 from refjs.cluster.recovery.single_replica_recovery import SingleReplicaRecovery
 from refjs.cluster.roster import Roster
+from refjs.cluster.storage_limits import StorageLimits
 from refjs.engine import tracing
 from refjs.engine.events import (
     Announced,
@@ -77,6 +78,7 @@ from refjs.engine.process_info import ProcessInfo
 from refjs.engine.router import RouteTo
 from refjs.jetstream.api.metadata_requests import MetadataRequests
 from refjs.jetstream.streams.leader_advisories import publish_metadata_leader
+from refjs.raft.messages import AppendEntries
 from refjs.storage.cipher import Keyring, NoKeys
 from refjs.storage.disk import Disk, DiskError
 from refjs.types.config import Placement, StorageKind
@@ -127,7 +129,9 @@ class Node:
             outside=outside,
             process=process,
         )
+        self._storage_limits: StorageLimits | None = None
         if self.broker.jetstream is not None:
+            self._storage_limits = StorageLimits(self._logs, self.broker.jetstream)
             MetadataRequests(self.broker.engine, self.broker.jetstream, self.broker.jetstream.streams, self._id_of)
         accounts = self.broker.accounts.by_name
         self._interest = ClusterInterest(cluster.me, rng.next64(), others, accounts, self._outgoing, now)
@@ -296,7 +300,7 @@ class Node:
 
     def _receive(self, message: PeerMessage, now: Nanos) -> None:
         if isinstance(message, GroupMessage):
-            self._logs.hear(message)
+            self._receive_raft(message, now)
         elif isinstance(message, RouteTo):
             account = self.broker.accounts.get(message.account)
             if account is not None and message.traced is None:
@@ -317,6 +321,17 @@ class Node:
             self._handovers.receive(message)
         else:
             self._hear(message)
+
+    def _receive_raft(self, received: GroupMessage, now: Nanos) -> None:
+        """Deliver as much of a Raft message as the server has room for, and record the leader's commit index."""
+        limits = self._storage_limits
+        admitted = limits.admit(received) if limits is not None and limits.quota.bounds_bytes else received
+        if admitted is None:
+            return
+        self._logs.hear(admitted)
+        message = admitted.message
+        if isinstance(message, AppendEntries) and (group := self._logs.groups.get(admitted.group)) is not None:
+            group.catch_up.note_append(message, now)
 
     def _hear(self, message: GroupMembersFinal | GroupAbandoned) -> None:
         """Pass a group leader's report to the membership manager."""
@@ -403,6 +418,7 @@ class Node:
             self._accounts.load_stream_owners()
             self._membership_manager.note_members(group)
             self._cluster_view.announce_removals()
+            self._cluster_view.note_old_streams(self.broker.jetstream)
             self._log_leader(group.raft.leader)
             if group.led_since and not led_before:
                 publish_metadata_leader(self.broker.engine, self.cluster.me, self._cluster_view.members(META))
@@ -461,6 +477,8 @@ class Node:
         self._single_replica_recovery.look_after(jetstream, now)
         self._quorum_override.look_after(now)
         renew_damaged(self._logs, now)
+        if self._storage_limits is not None:
+            self._storage_limits.look_after()
         hand_over_sleeping(self._logs, jetstream, self._roster, now)
         if self._is_retiring:
             self._hand_over()  # this server may have won elections since it began to shut down
@@ -528,6 +546,7 @@ class Node:
 
     def page(self, name: str, query: Mapping[str, str], now: Nanos) -> Answer | None:
         """Return the HTTP response for a monitoring page, or None if the page does not exist (EVT-MON-001)."""
+        self._logs.now = max(self._logs.now, now)
         return self.broker.page(name, query, now)
 
     def label(self, conn: ConnId) -> str:

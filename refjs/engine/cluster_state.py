@@ -90,14 +90,14 @@ class GroupView:
     """The time of the meta group's last compaction, or 0 if there was none. Other groups always report 0."""
     is_member: bool = True
     """Whether this server is a voting member of the Raft group. A non-voting server can only be a follower."""
-    has_quorum: bool = False
-    """Whether the Raft group appears to have a quorum.
-
-    A leader reports a quorum if a majority of the members have responded recently. A follower reports a quorum if it
-    knows the current leader.
-    """
+    is_current: bool = False
+    """Whether this server is a voter that has caught up with the group and keeps up with it (CLU-REC-008)."""
+    is_new: bool = False
+    """Whether the group's stream is known to have been created after this server started."""
+    lacks_space: bool = False
+    """Whether this server discards the group's new messages because it is over its storage limit (CLU-REC-009)."""
     heals: bool = False
-    """Whether this server has lost log entries and cannot lead until other members have restored them."""
+    """Whether this server has lost log entries or messages, which other members must restore."""
     fault: str = ""
     """The error that stopped this server's replica of the Raft group, or an empty string if the replica is running."""
     members: list[MemberView] = field(default_factory=list)

@@ -63,7 +63,7 @@ class ServerFacts:
 @final
 @dataclass(slots=True)
 class ProcessFigures:
-    """The current resource usage of the server process."""
+    """The current resource usage and state of the server process."""
 
     memory: int = 0
     """The process's memory usage in bytes."""
@@ -73,6 +73,8 @@ class ProcessFigures:
     """The number of HTTP requests for each monitoring page."""
     stalled: int = 0
     """The number of times that a publisher was stalled by slow subscribers."""
+    closed_listeners: tuple[str, ...] = ()
+    """The configured listeners that accept no connections, because the server is starting or in lame duck mode."""
 
 
 class ProcessInfo(Protocol):

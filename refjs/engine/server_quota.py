@@ -155,7 +155,7 @@ class ServerQuota:
         Storage usage is measured again only after a fraction of the limit has been consumed, so the cost per message
         does not depend on the number of streams.
         """
-        limit = self._limit(storage)
+        limit = self.limit(storage)
         if limit == NO_LIMIT:
             return self._unmeasured <= 0 and self._fills_machine(storage)
         free_space = self._free_space.get(storage, -1)
@@ -203,12 +203,13 @@ class ServerQuota:
         config.duplicate_window = limit
         return None
 
-    def _limit(self, storage: StorageKind) -> int:
+    def limit(self, storage: StorageKind) -> int:
+        """Return the configured limit of a storage type, or ``NO_LIMIT`` if none is configured."""
         return self.bounds.max_memory if storage is StorageKind.MEMORY else self.bounds.max_storage
 
     def _promised_at_most(self, storage: StorageKind) -> int:
         own = self.bounds.own_memory if storage is StorageKind.MEMORY else self.bounds.own_storage
-        limit = self._limit(storage)
+        limit = self.limit(storage)
         return own if limit == NO_LIMIT else limit
 
     def _used(self, storage: StorageKind) -> int:

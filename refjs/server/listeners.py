@@ -150,6 +150,10 @@ class Listeners:
         if self.websocket is not None and options.websocket is not None:
             self.websocket.reload(options.websocket)
 
+    def names(self) -> tuple[str, ...]:
+        """Return the names that ``/healthz`` uses for the listeners."""
+        return ("server",) if self.websocket is None else ("server", "websocket")
+
     def connect_urls(self) -> tuple[tuple[str, ...], tuple[str, ...]]:
         """Return this server's TCP and WebSocket addresses, which its peers advertise to clients (PRO-INF-007)."""
         urls = self.client.advertised()

@@ -177,6 +177,7 @@ class Server:
         self._node.reload, self._node.met = self._reread, self.met
         self._node.tracer = self._tracer()
         self._update_facts(loaded=self._started)
+        self._gauges.closed_listeners = self._listeners.names()
         if self.options.monitor.port or self.options.monitor.tls_port:
             await self._start_monitor(self._node, sockets)
         if self._leafnodes is not None:
@@ -185,6 +186,7 @@ class Server:
             await self._routes.open(self._node)
             await self._routes.wait_until_tried()
         await self._listeners.open(self._node, self.log)
+        self._gauges.closed_listeners = ()
 
     @property
     def listeners(self) -> Listeners:
@@ -273,8 +275,10 @@ class Server:
         self.log.note("Entering lame duck mode, stop accepting new clients")
         self._retired = True
         self.listeners.close()
+        self._gauges.closed_listeners = self.listeners.names()
         if self._leafnodes is not None:
             self._leafnodes.close()
+            self._gauges.closed_listeners += ("leafnode",) if self._leafnodes.port else ()
         if self._routes is not None:
             self._routes.retire()
         announcement = self._announcement(lame_duck=True)

@@ -90,7 +90,10 @@ PAGES = [
     "/healthz?account=$G&stream=S&consumer=E&details=1",
     "/healthz?account=$G&stream=NO",
     "/healthz?account=NO&details=1",
+    "/healthz?account=NO&js-server-only=1",
+    "/healthz?account=NO&js-meta-only=1",
     "/healthz?stream=S",
+    "/healthz?stream=S&details=1",
     "/healthz?account=$G&consumer=D",
     "/varz?callback=f",
 ]

@@ -10,6 +10,7 @@ import json
 from collections.abc import Callable
 from heapq import heappop, heappush
 from typing import Any, Final, Protocol, assert_never
+from urllib.parse import parse_qsl
 
 from refjs.account.config import SecurityConfig
 from refjs.account.external_services import ExternalServices
@@ -32,12 +33,14 @@ from refjs.engine.events import (
     SyncDisk,
 )
 from refjs.engine.options import BrokerOptions
+from refjs.engine.server_quota import JetStreamBounds
 from refjs.raft.config import RaftRules
 from refjs.raft.state import Role
 from refjs.server.machine.crypto import LibraryCrypto
 from refjs.storage.cipher import Keyring, NoKeys
 from refjs.storage.disk import Disk
 from refjs.storage.memory import MemoryDisk
+from refjs.stream.store import MessageStore
 from refjs.types.log_line import LogLine
 from refjs.types.rng import Rng
 from refjs.types.units import MICROSECOND, MILLISECOND, SECOND, ConnId, Nanos, ServerId
@@ -200,6 +203,8 @@ class ClusterNet:
         self._tags = tags or {}
         self.security = security or SecurityConfig()
         """What the next server to start is configured with."""
+        self.bounds: dict[str, JetStreamBounds] = {}
+        """The JetStream limits of each server, which take effect when the server next starts."""
         self.names = [f"n{number + 1}" for number in range(size)]
         self.now: Nanos = EPOCH
         self.loss_ppm = 0
@@ -231,7 +236,12 @@ class ClusterNet:
     def start(self, name: str) -> Node:
         me = ServerId(name)
         options = BrokerOptions(
-            server_name=name, server_id=name, cluster_name="test", security=self.security, in_parts=self._in_parts
+            server_name=name,
+            server_id=name,
+            cluster_name="test",
+            security=self.security,
+            in_parts=self._in_parts,
+            bounds=self.bounds.get(name, JetStreamBounds()),
         )
         cluster = ClusterOptions(
             me,
@@ -281,10 +291,18 @@ class ClusterNet:
 
     def reconnect(self, name: str) -> None:
         """Restart a server whose routes end and begin with it, so that all know at once (as over sockets)."""
+        self.stop(name)
+        self.rejoin(name)
+
+    def stop(self, name: str) -> None:
+        """Kill a server and tell the other servers that its routes have closed."""
         self.kill(name)
-        others = list(self.nodes)
-        for other in others:
+        for other in list(self.nodes):
             self.step(other, PeerLost(ServerId(name)))
+
+    def rejoin(self, name: str) -> None:
+        """Start a stopped server and connect its routes."""
+        others = list(self.nodes)
         self.start(name)
         for other in others:
             self.step(other, PeerFound(ServerId(name)))
@@ -445,6 +463,19 @@ class ClusterNet:
     def digests(self, stream: str) -> list[bytes]:
         """Return the stream's digests on all living servers that keep it."""
         return [digests[stream] for node in self.nodes.values() if stream in (digests := node.digests())]
+
+    def health(self, name: str, query: str = "") -> tuple[int, str]:
+        """Return the status code and the error text of a server's ``/healthz``. ``query`` is a URL query string."""
+        page = self.nodes[name].page("healthz", dict(parse_qsl(query)), self.now)
+        assert page is not None
+        return page.status, json.loads(page.text).get("error", "")
+
+    def stored(self, name: str, stream: str) -> MessageStore | None:
+        """Return the messages of a server's replica of a stream in the default account, or None if it has none."""
+        jetstream = self.nodes[name].broker.jetstream
+        assert jetstream is not None
+        host = jetstream.streams["$G"].hosts.get(stream)
+        return None if host is None else host.replica.stream.store
 
     def check(self) -> None:
         for node in self.nodes.values():

@@ -116,6 +116,16 @@ class ClaimedAccounts:
             if self.find(name) == MISSING:
                 self.fetch(name)
 
+    def has_ended(self, name: str) -> bool:
+        """Return whether the operator has deleted the account ``name``, or its stored JWT has expired."""
+        token = self.store.load(name)
+        if not token:
+            return bool(self.store.deletion(name))
+        try:
+            return 0 < self.read(token).claims.expires < self._engine.now // SECOND
+        except ClaimsError:
+            return False
+
     def keeps(self, name: str) -> bool:
         """Return whether the store should hold the JWT of ``name``. A cache holds only the accounts that it needs."""
         return self.store.complete or name in self._claims or name in self._wanted or name in self._importers

@@ -3,32 +3,39 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Final, final
+from typing import TYPE_CHECKING, Final, final
 
 from refjs.broker.monitoring.page_options import PageOptions
 from refjs.broker.monitoring.page_source import PageSource
 from refjs.broker.monitoring.raft import meta_of
+from refjs.engine.cluster_state import GroupView
 from refjs.lazy_dataclass import dataclass
 from refjs.types.json_members import Members, array
 from refjs.types.quoting import go_quote
 from refjs.types.time_text import format_time
 from refjs.types.units import SECOND, Nanos
 
+if TYPE_CHECKING:
+    from refjs.jetstream.api.jetstream import JetStream
+    from refjs.replica.metadata_entries import AssignStream
+
 _OK: Final = 200
 _BAD_REQUEST: Final = 400
 _NOT_FOUND: Final = 404
+_NOT_LISTENING: Final = 500
 _UNAVAILABLE: Final = 503
 _CREATION: Final[Nanos] = 10 * SECOND
 """The time that a new stream may spend electing its first leader before the health check reports it as unhealthy.
 
-The response to a stream create request is not sent until the stream has a leader.
+The response to a stream create request is not sent until the stream has a leader. A stream that is older than
+the server process gets no such time, because the server may lack its messages.
 """
 
 
 @final
 @dataclass(slots=True)
 class HealthzOptions:
-    """The ``/healthz`` options. The three ``*_only`` flags skip the checks on streams and consumers."""
+    """The ``/healthz`` options. Each ``*_only`` flag ends the check early. ``meta_only`` applies only in a cluster."""
 
     enabled_only: bool = False
     server_only: bool = False
@@ -42,6 +49,10 @@ class HealthzOptions:
     operators_valid: bool = False
     """Whether the health check requires a trusted operator whose JWT has not expired."""
 
+    def selects(self, stream: AssignStream) -> bool:
+        """Return whether the ``account`` and ``stream`` options include ``stream``."""
+        return self.account in ("", stream.account) and self.stream in ("", stream.name)
+
 
 @final
 @dataclass(frozen=True, slots=True)
@@ -54,7 +65,7 @@ class Health:
     code: int = _OK
     error: str = ""
     kind: str = ""
-    """The error type shown when ``details`` is requested, or an empty string for an invalid request."""
+    """The error type shown when ``details`` is requested."""
     account: str = ""
     stream: str = ""
     consumer: str = ""
@@ -66,13 +77,13 @@ class Health:
         members = Members()
         if self.code == _OK:
             members.text("status", "ok")
-        elif self.code == _BAD_REQUEST or details:
+        elif self.code in (_BAD_REQUEST, _NOT_LISTENING) or details:
             members.text("status", "error")
         else:
             members.text("status", "unavailable")
         if with_code:
             members.number("status_code", self.code)
-        if self.error and details and self.kind:
+        if self.error and details:
             members.raw("errors", array([each.detail() for each in (self, *self.others)]))
         else:
             members.some_text("error", self.error)
@@ -80,7 +91,7 @@ class Health:
 
     def in_short(self, *, details: bool) -> str:
         """Return the summary of a failed health check for the server log."""
-        return f"{1 + len(self.others)} errors" if details and self.kind else go_quote(self.error)
+        return f"{1 + len(self.others)} errors" if details else go_quote(self.error)
 
     def detail(self) -> str:
         """Return this error as an entry of the detailed ``errors`` array."""
@@ -111,26 +122,25 @@ def read_options(given: PageOptions) -> HealthzOptions:
 def healthz(source: PageSource, options: HealthzOptions) -> Health:
     """Run the health check and return its result."""
     if not options.account and options.stream:
-        return Health(_BAD_REQUEST, '"account" must not be empty when checking stream health')
+        return Health(_BAD_REQUEST, '"account" must not be empty when checking stream health', "BAD_REQUEST")
     if not options.stream and options.consumer:
-        return Health(_BAD_REQUEST, '"stream" must not be empty when checking consumer health')
-    missing = _expired_operator(source) if options.operators_valid and source.engine.profile.strict_jwts else []
-    missing += _missing_hubs(source) if options.leaf_remotes else []
-    if missing:
-        return replace(missing[0], others=tuple(missing[1:]))
-    if source.jetstream is not None and source.jetstream.fault:
-        return Health(_UNAVAILABLE, f"JetStream is disabled: {source.jetstream.fault}", "JETSTREAM")
-    # A clustered server can be healthy without being the meta leader.
-    is_standalone = source.engine.cluster_view.is_standalone
-    if source.jetstream is not None and is_standalone and not source.jetstream.leads():
-        return Health(_UNAVAILABLE, "JetStream is not available: its metadata is damaged", "JETSTREAM")
-    if source.jetstream is None or options.enabled_only:
-        return Health()
-    if not is_standalone:
-        return Health() if options.server_only else _in_cluster(source, options)
-    if not options.account:
-        return _all_healthy(source) if not (options.server_only or options.meta_only) else Health()
-    return _assets(source, options)
+        return Health(_BAD_REQUEST, '"stream" must not be empty when checking consumer health', "BAD_REQUEST")
+    faults = _check_connections(source, options)
+    if not faults and source.jetstream is not None and not options.server_only:
+        faults = _check_jetstream(source, source.jetstream, options)
+    return replace(faults[0], others=tuple(faults[1:])) if faults else Health()
+
+
+def _check_connections(source: PageSource, options: HealthzOptions) -> list[Health]:
+    """Check that the server accepts clients, and run the optional checks of its hubs and operators."""
+    closed = source.process.figures().closed_listeners
+    if closed or source.clients.announcement.lame_duck:
+        error = f"failed to be ready for connections after 1ms: {', '.join(closed) or 'server'}"
+        return [Health(_NOT_LISTENING, error, "CONNECTION")]
+    faults = _missing_hubs(source) if options.leaf_remotes else []
+    if not faults and options.operators_valid and source.engine.profile.strict_jwts:
+        return _expired_operator(source)
+    return faults
 
 
 def _expired_operator(source: PageSource) -> list[Health]:
@@ -159,71 +169,108 @@ def _missing_hubs(source: PageSource) -> list[Health]:
     return faults
 
 
-def _assets(source: PageSource, options: HealthzOptions) -> Health:
+def _check_jetstream(source: PageSource, jetstream: JetStream, options: HealthzOptions) -> list[Health]:
+    """Check JetStream itself, then the metadata, and then the streams that ``options`` selects."""
+    is_standalone = source.engine.cluster_view.is_standalone
+    if jetstream.fault:
+        return [Health(_UNAVAILABLE, f"JetStream is disabled: {jetstream.fault}", "JETSTREAM")]
+    if is_standalone and not jetstream.leads():
+        return [Health(_UNAVAILABLE, "JetStream is not available: its metadata is damaged", "JETSTREAM")]
+    if options.enabled_only:
+        return []
+    if is_standalone:
+        return _check_stored_streams(jetstream, options) or _check_names(source, jetstream, options)
+    faults = _check_meta(source)
+    if faults or options.meta_only:
+        return faults
+    return _check_names(source, jetstream, options) or _check_replicas(source, jetstream, options)
+
+
+def _check_names(source: PageSource, jetstream: JetStream, options: HealthzOptions) -> list[Health]:
+    """Check that this server has the account, stream and consumer that ``options`` names."""
     account, stream, consumer = options.account, options.stream, options.consumer
-    streams = None if source.jetstream is None else source.jetstream.streams.get(account)
+    is_standalone = source.engine.cluster_view.is_standalone
+    if not account:
+        return []
+    streams = jetstream.streams.get(account)
+    unserved = [] if is_standalone else [each for each in jetstream.dormant() if each.account == account]
     # A cluster knows only the accounts that have streams.
-    if streams is None or not (streams.assignments or source.engine.cluster_view.is_standalone):
-        return Health(_NOT_FOUND, f'JetStream account "{account}" not found', "ACCOUNT", account)
-    if not stream:
-        return Health()
-    host = streams.hosts.get(stream)
-    if host is None:
+    if not unserved and (streams is None or not (streams.assignments or is_standalone)):
+        return [Health(_NOT_FOUND, f'JetStream account "{account}" not found', "ACCOUNT", account)]
+    host = None if streams is None else streams.hosts.get(stream)
+    if stream and host is None and not any(each.name == stream and _is_held(source, each) for each in unserved):
         error = f'JetStream stream "{stream}" not found on account "{account}"'
-        return Health(_NOT_FOUND, error, "STREAM", account, stream)
-    if host.log.fault:
-        return _unrecovered(account, stream)
-    if consumer and consumer not in host.replica.consumers:
+        return [Health(_NOT_FOUND, error, "STREAM", account, stream)]
+    if consumer and (host is None or not (host.log.fault or consumer in host.replica.consumers)):
         error = f'JetStream consumer "{consumer}" not found for stream "{stream}" on account "{account}"'
-        return Health(_NOT_FOUND, error, "CONSUMER", account, stream, consumer)
-    return Health()
+        return [Health(_NOT_FOUND, error, "CONSUMER", account, stream, consumer)]
+    return []
 
 
-def _unrecovered(account: str, stream: str) -> Health:
-    error = f"JetStream stream '{account} > {stream}' could not be recovered"
-    return Health(_UNAVAILABLE, error, "STREAM", account, stream)
+def _check_stored_streams(jetstream: JetStream, options: HealthzOptions) -> list[Health]:
+    """Check the selected streams of a standalone server. A stream that needs a newer release is not unhealthy."""
+    return [
+        _stream_fault(host.assignment, "could not be recovered")
+        for streams in jetstream.streams.values()
+        for host in streams.hosts.values()
+        if host.log.fault and options.selects(host.assignment)
+    ]
 
 
-def _meta_health(source: PageSource) -> Health:
+def _check_meta(source: PageSource) -> list[Health]:
     """Check that this server is up to date in the meta group (CLU-REC-004)."""
     meta = meta_of(source)
     if meta is None or not meta.leader or not meta.is_member:
-        return Health(_UNAVAILABLE, "JetStream has not established contact with a meta leader", "JETSTREAM")
-    if not meta.has_quorum or meta.heals or meta.applied < meta.committed:
-        return Health(_UNAVAILABLE, "JetStream is not current with the meta leader", "JETSTREAM")
-    return Health()
+        return [Health(_UNAVAILABLE, "JetStream has not established contact with a meta leader", "JETSTREAM")]
+    if meta.heals or not meta.is_current:
+        return [Health(_UNAVAILABLE, "JetStream is not current with the meta leader", "JETSTREAM")]
+    return []
 
 
-def _in_cluster(source: PageSource, options: HealthzOptions) -> Health:
-    """Check the meta group, and then the Raft group of each stream that ``options`` selects (CLU-REC-004)."""
-    verdict = _meta_health(source)
-    if verdict.code != _OK or options.meta_only:
-        return verdict
-    verdict = _assets(source, options) if options.account else verdict
-    if verdict.code != _OK or source.jetstream is None:
-        return verdict
-    groups, faults = {group.name: group for group in source.groups()}, []
-    for account, streams in source.jetstream.streams.items():
-        for name, host in streams.hosts.items() if options.account in ("", account) else ():
-            group = groups.get(host.assignment.group)
-            is_new = source.engine.now - host.assignment.timestamp < _CREATION
-            is_led = group is not None and group.has_quorum
-            is_unhealthy = (group is not None and (group.fault != "" or group.heals)) or not (is_led or is_new)
-            if is_unhealthy and options.stream in ("", name):
-                error = f"JetStream stream '{account} > {name}' is not current: group node unhealthy"
-                faults.append(Health(_UNAVAILABLE, error, "STREAM", account, name))
-    return replace(faults[0], others=tuple(faults[1:])) if faults else verdict
+def _check_replicas(source: PageSource, jetstream: JetStream, options: HealthzOptions) -> list[Health]:
+    """Check this server's replicas of the selected streams (CLU-REC-008)."""
+    groups = {group.name: group for group in source.groups()}
+    hosted = [host.assignment for streams in jetstream.streams.values() for host in streams.hosts.values()]
+    faults = [
+        _stream_fault(each, "is not current: group node unhealthy")
+        for each in hosted
+        if options.selects(each) and not _is_healthy(groups.get(each.group), source.engine.now - each.timestamp)
+    ]
+    unserved: dict[str, list[AssignStream]] = {}
+    for each in jetstream.dormant():
+        if options.selects(each) and _is_held(source, each):
+            unserved.setdefault(each.account, []).append(each)
+    for account, assignments in unserved.items():
+        faults += _explain_unserved(source, account, assignments, is_named=options.account != "")
+    return faults
 
 
-def _all_healthy(source: PageSource) -> Health:
-    """Check the health of all streams of a standalone server.
+def _is_healthy(group: GroupView | None, age: Nanos) -> bool:
+    if group is None or group.fault or group.heals or group.lacks_space:
+        return False
+    return group.is_current or (group.is_new and age < _CREATION)
 
-    A stream that was stored by a newer release of the server is not reported as unhealthy.
+
+def _explain_unserved(source: PageSource, account: str, streams: list[AssignStream], *, is_named: bool) -> list[Health]:
+    """Return the errors for streams that are assigned to this server, although their account has no JetStream here.
+
+    An expired or deleted account is reported only on request, because it would keep every server unhealthy for ever.
     """
-    if source.jetstream is None:
-        return Health()
-    for account, streams in source.jetstream.streams.items():
-        for name, host in streams.hosts.items():
-            if host.log.fault:
-                return _unrecovered(account, name)
-    return Health()
+    claimed = source.claimed
+    if claimed is not None and claimed.has_ended(account):
+        error = f'JetStream account "{account}" is expired'
+        return [Health(_UNAVAILABLE, error, "ACCOUNT", account)] if is_named else []
+    if source.engine.accounts.get(account) is None:
+        error = f'JetStream can not lookup account "{account}": account missing'
+        return [Health(_UNAVAILABLE, error, "ACCOUNT", account)]
+    reason = "is not current: stream assignment error: JetStream not enabled for account (10039)"
+    return [_stream_fault(each, reason) for each in streams]
+
+
+def _is_held(source: PageSource, stream: AssignStream) -> bool:
+    return source.engine.options.server_name in stream.holders()
+
+
+def _stream_fault(stream: AssignStream, reason: str) -> Health:
+    error = f"JetStream stream '{stream.account} > {stream.name}' {reason}"
+    return Health(_UNAVAILABLE, error, "STREAM", stream.account, stream.name)

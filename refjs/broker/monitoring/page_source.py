@@ -18,6 +18,7 @@ from refjs.types.json_members import Members
 from refjs.types.units import HOUR, MINUTE, SECOND, Nanos
 
 if TYPE_CHECKING:
+    from refjs.broker.clients.claimed_accounts import ClaimedAccounts
     from refjs.jetstream.api.jetstream import JetStream
 
 PAGE_LIMIT: Final = 1024
@@ -45,6 +46,8 @@ class PageSource:
         self.leafnodes = leafnodes
         self.jetstream = jetstream
         self.process = process
+        self.claimed: ClaimedAccounts | None = None
+        """The accounts that JWTs define, or None if the server is not in operator mode."""
 
     def groups(self) -> list[GroupView]:
         """Return this server's Raft groups. A standalone server has no Raft groups."""

@@ -535,6 +535,11 @@ class JetStream(AccountWatcher):
 
     # -- queries ------------------------------------------------------------------------------------------------
 
+    @property
+    def server_quota(self) -> ServerQuota:
+        """The server-wide limits, which all accounts share."""
+        return self._quota
+
     def free_space(self) -> dict[StorageKind, int]:
         """Return the bytes available for new streams in each storage type, using ``NO_LIMIT`` for unlimited storage."""
         hosted = [streams.hosted.reserved for streams in self.streams.values()]
@@ -556,6 +561,10 @@ class JetStream(AccountWatcher):
         """Return the assignments of all streams in the cluster, including streams that this server does not serve."""
         awake = [each for streams in self.streams.values() for each in streams.assignments.values()]
         return [*awake, *self._dormant.values()]
+
+    def dormant(self) -> list[AssignStream]:
+        """Return the assignments of the streams whose account has no JetStream on this server."""
+        return list(self._dormant.values())
 
     def assignment_of(self, group: str) -> AssignStream | None:
         """Return the stream assignment for a group name, whether or not this server hosts the stream."""

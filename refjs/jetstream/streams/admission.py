@@ -31,12 +31,21 @@ def quota_error(
     engine: Engine, account: Account, quota: AccountQuota, config: StreamConfig, size: int
 ) -> ApiError | None:
     """Return and log an error if ``size`` more bytes would exceed the server's or the account's limit (CFG-JS-007)."""
-    kind = "memory" if config.storage is StorageKind.MEMORY else "file"
     if quota.exhausts_server(config.storage, size):
-        text = f"JetStream {kind} resource limits exceeded for server"
-        engine.log_rate_limited(Level.ERROR, text, "resource limits of the server")
+        log_server_limit(engine, config.storage)
         return table.INSUFFICIENT_RESOURCES
     if not quota.exceeded_by(config, size):
         return None
-    engine.log_rate_limited(Level.WARN, f'JetStream {kind} resource limits exceeded for account: "{account.name}"')
+    text = f'JetStream {_name_of(config.storage)} resource limits exceeded for account: "{account.name}"'
+    engine.log_rate_limited(Level.WARN, text)
     return table.ACCOUNT_RESOURCES_EXCEEDED
+
+
+def log_server_limit(engine: Engine, storage: StorageKind) -> None:
+    """Log that the server is over its limit for ``storage``. Repeated lines are rate limited."""
+    text = f"JetStream {_name_of(storage)} resource limits exceeded for server"
+    engine.log_rate_limited(Level.ERROR, text, "resource limits of the server")
+
+
+def _name_of(storage: StorageKind) -> str:
+    return "memory" if storage is StorageKind.MEMORY else "file"

@@ -44,6 +44,8 @@ class Gauges:
         """A callback that returns the monitoring data for the cluster routes."""
         self.remotes: Callable[[], list[RemoteView]] = list
         """A callback that returns the monitoring data for the leaf node remotes."""
+        self.closed_listeners: tuple[str, ...] = ()
+        """The names of the configured listeners that accept no connections."""
         self._requests: dict[str, int] = {}
         self._sampled = (time.monotonic(), time.process_time())
         self._cpu = 0
@@ -62,7 +64,7 @@ class Gauges:
 
     def figures(self) -> ProcessFigures:
         """Return the current memory usage, CPU usage, request counts and stall count."""
-        return ProcessFigures(resident(), self._share(), dict(self._requests), self._stalled())
+        return ProcessFigures(resident(), self._share(), dict(self._requests), self._stalled(), self.closed_listeners)
 
     def pending(self, conn: ConnId) -> int:
         """Return the number of bytes in a connection's write buffer."""

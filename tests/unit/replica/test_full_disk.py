@@ -54,10 +54,13 @@ def test_a_full_disk_ends_jetstream_alone(subject: bytes, body: object) -> None:
     client.send(b"SUB x 9\r\nPUB x 2\r\nhi\r\n")
     assert client.receive() == b"MSG x 9 2\r\nhi\r\n"
     assert [line.text for line in server.log if line.level is Level.ERROR and "no space left" in line.text]
-    for query in ({}, {"js-enabled-only": "1"}, {"js-server-only": "1"}):
+    for query in ({}, {"js-enabled-only": "1"}):
         health = server.broker.page("healthz", query, server.now)
         assert health is not None
         assert (health.status, "no space left" in health.text) == (503, True)
+    health = server.broker.page("healthz", {"js-server-only": "1"}, server.now)
+    assert health is not None
+    assert health.status == 200
 
     disk.left = -1
     server.restart()

@@ -1,0 +1,176 @@
+"""Keeps a follower within its own ``max_file_store`` and ``max_memory_store`` (CLU-REC-009).
+
+A leader checks only its own limits. A follower that is over its limit therefore discards entries with messages before
+Raft sees them, so it neither stores nor acknowledges them. To Raft, this is the same as a lost network message.
+
+A purge comes after the discarded entries in the log, so the follower cannot wait for the purge to free space. Instead,
+it asks the leader for the stream's current size. If that size fits, the follower catches up with the committed entries.
+
+If the leader cannot commit without this follower, the follower also ignores the leader's heartbeats. It can then win an
+election. As leader, it rejects publishes with an error and serves the purges and deletes that free space.
+"""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Final, final
+
+from refjs.cluster.group import Group
+from refjs.cluster.logs import ClusterLogs
+from refjs.cluster.messages import GroupMessage
+from refjs.engine.server_quota import ServerQuota
+from refjs.jetstream.api.jetstream import JetStream
+from refjs.jetstream.streams.admission import log_server_limit
+from refjs.raft.messages import AppendEntries, Entry, EntryKind, InstallSnapshot, RequestVote
+from refjs.raft.state import Role
+from refjs.replica.entries import GroupCodec
+from refjs.replica.locations import has_messages
+from refjs.types.config import StorageKind
+
+_TOLERANCE_MAX: Final = 8 << 20
+"""The most bytes by which a follower may exceed its limit. Below this bound, it may exceed the limit by an eighth.
+
+A leader exceeds its own limit by the messages in flight. Followers with the same limit must accept these messages too.
+"""
+
+
+@final
+class _Backlog:
+    """What a follower that may be short of space knows about the part of a stream that it lacks."""
+
+    def __init__(self, storage: StorageKind) -> None:
+        self.storage = storage
+        self.commit = 0
+        """The commit index in the last message that the follower had no room for."""
+        self.admitted = 0
+        """The last index that the follower accepts even though it is over its limit."""
+        self.size = 0
+        """The stream's size on the leader, or 0 if the leader has not reported it."""
+        self.fits = True
+        """Whether the server had room for ``size`` bytes when the leader reported them."""
+
+
+@final
+class StorageLimits:
+    """Filters the Raft messages for the replicas on one server by the space that the server has left."""
+
+    def __init__(self, logs: ClusterLogs, jetstream: JetStream) -> None:
+        self._logs = logs
+        self._jetstream = jetstream
+        self.quota: ServerQuota = jetstream.server_quota
+        self._backlogs: dict[str, _Backlog] = {}
+
+    def admit(self, received: GroupMessage) -> GroupMessage | None:
+        """Return the part of a Raft message that the server has room for, or None to ignore the message."""
+        message, group = received.message, self._logs.groups.get(received.group)
+        host = self._jetstream.host_of(received.group)
+        if group is None or host is None or message.term < group.raft.term:
+            return received
+        storage = host.replica.stream.config.storage
+        if self.quota.limit(storage) < 0:
+            return received
+        if isinstance(message, AppendEntries) and message.entries:
+            return self._admit_entries(group, storage, received, message)
+        if isinstance(message, InstallSnapshot):
+            # A discarded chunk is resent only after several seconds, so accept chunks until the leader has replied.
+            if not self._track_backlog(group, storage).fits:
+                return self._refuse(group, storage, message)
+            group.lacks_space = False
+        elif isinstance(message, RequestVote) and group.lacks_space and group.raft.leader:
+            # This follower does not help its leader to commit, so it must not shield the leader from an election.
+            group.raft.lose(group.raft.leader, self._logs.now)
+        return received
+
+    def _admit_entries(
+        self, group: Group, storage: StorageKind, received: GroupMessage, message: AppendEntries
+    ) -> GroupMessage | None:
+        entries = message.entries
+        size = sum([len(entry.data) for entry in entries])
+        if self.quota.is_exhausted(storage, size) and not self._has_room(storage, 0):
+            entries = entries[: self._count_admitted(group, entries)]
+        is_next = message.prev_index <= group.raft.last_index
+        # Stored entries can free space, so the follower must still learn that they are committed.
+        commits_more = is_next and min(message.commit, message.prev_index) > group.raft.commit
+        if not entries and not commits_more:
+            self._track_backlog(group, storage).commit = message.commit
+            heartbeat = self._refuse(group, storage, message)
+            is_committed_elsewhere = message.commit > message.prev_index
+            return heartbeat if is_committed_elsewhere else None
+        if entries and is_next:
+            group.lacks_space = False
+        if entries is message.entries:
+            return received
+        source, target, term = message.source, message.target, message.term
+        part = AppendEntries(source, target, term, message.prev_index, message.prev_term, message.commit, entries)
+        return GroupMessage(group.name, part)
+
+    def _count_admitted(self, group: Group, entries: list[Entry]) -> int:
+        """Return how many of the first ``entries`` a server that is over its limit accepts."""
+        backlog, log, codec = self._backlogs.get(group.name), group.raft.state.memory_log, GroupCodec()
+        admitted = max(group.raft.commit, 0 if backlog is None else backlog.admitted)
+        for count, entry in enumerate(entries):
+            is_exempt = entry.index <= admitted or log.term_at(entry.index) == entry.term
+            if not is_exempt and entry.kind is EntryKind.NORMAL and has_messages(codec.decode(entry.data)):
+                return count
+        return len(entries)
+
+    def _refuse(self, group: Group, storage: StorageKind, message: AppendEntries | InstallSnapshot) -> GroupMessage:
+        """Mark a replica as out of space, and return a heartbeat that keeps it from starting an election."""
+        group.lacks_space = True
+        host = self._jetstream.host_of(group.name)
+        if host is not None:
+            log_server_limit(host.engine, storage)
+        return GroupMessage(group.name, AppendEntries(message.source, message.target, message.term, 0, 0, 0, []))
+
+    def _has_room(self, storage: StorageKind, size: int) -> bool:
+        tolerance = min(self.quota.limit(storage) // 8, _TOLERANCE_MAX)
+        return self.quota.has_room(storage, size - tolerance)
+
+    # -- the stream's size on the leader ----------------------------------------------------------------------------
+
+    def look_after(self) -> None:
+        """Ask again for the size of each stream that is behind, and forget the streams that have caught up."""
+        for name, backlog in list(self._backlogs.items()):
+            group = self._logs.groups.get(name)
+            if group is not None and group.raft.role is Role.LEADER:
+                group.lacks_space = False
+            if group is None or (not group.lacks_space and group.catch_up.is_current(self._logs.now)):
+                del self._backlogs[name]
+            else:
+                self._ask_size(name, backlog)
+
+    def _track_backlog(self, group: Group, storage: StorageKind) -> _Backlog:
+        """Return the backlog of ``group``. If it has none yet, create one and ask the leader for the stream's size."""
+        backlog = self._backlogs.get(group.name)
+        if backlog is None:
+            backlog = self._backlogs[group.name] = _Backlog(storage)
+            self._ask_size(group.name, backlog)
+        return backlog
+
+    def _ask_size(self, name: str, backlog: _Backlog) -> None:
+        from refjs.jetstream.api.leader_info import USAGE  # noqa: PLC0415 - rarely needed
+
+        host = self._jetstream.host_of(name)
+        if host is not None:
+            note = partial(self._note_size, name, backlog, backlog.commit)
+            host.engine.cluster_view.ask(host.account.name, USAGE, [host.name], note)
+
+    def _note_size(self, name: str, backlog: _Backlog, commit: int, replies: dict[str, bytes]) -> None:
+        """Decide whether a stream fits. The leader's reply includes the effect of all entries up to ``commit``."""
+        from refjs.jetstream.api.leader_info import read_usage  # noqa: PLC0415 - rarely needed
+
+        # A leader that needs this follower for its first commit cannot reply, so an unknown size must not block it.
+        backlog.size = max([read_usage(reply).size for reply in replies.values()], default=0)
+        others = [each for each, known in self._backlogs.items() if known.fits and known.storage is backlog.storage]
+        growth = self._growth(name, backlog)
+        promised = sum([max(0, self._growth(each, self._backlogs[each])) for each in others if each != name])
+        if replies:
+            backlog.fits = growth <= 0 or self._has_room(backlog.storage, growth + promised)
+            backlog.admitted = commit if backlog.fits else 0
+        else:
+            backlog.fits = self._has_room(backlog.storage, 0)
+
+    def _growth(self, name: str, backlog: _Backlog) -> int:
+        """Return by how many bytes the local replica would grow if it caught up. The result can be negative."""
+        host = self._jetstream.host_of(name)
+        return 0 if host is None else backlog.size - host.replica.stream.store.bytes
