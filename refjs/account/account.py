@@ -159,6 +159,7 @@ class Account:
             subject = subscription.subject
             self._interest.insert(subject, subscription)
             self._all[subscription] = None
+            subscription.is_active = True
             self._forget_routes_of(subject)
         self.inserts += len(subscriptions)
         self._shared.clear()
@@ -171,6 +172,7 @@ class Account:
         """Remove ``subscription`` from the account."""
         self._interest.remove(subscription.subject, subscription)
         del self._all[subscription]
+        subscription.is_active = False
         self.removes += 1
         self._changed(subscription, -subscription.weight)
 
@@ -181,6 +183,7 @@ class Account:
             subject = subscription.subject
             self._interest.remove(subject, subscription)
             del self._all[subscription]
+            subscription.is_active = False
             self._forget_routes_of(subject)
         if len(self._all) < self._most // _SHRINK_FACTOR:
             self._all = dict(self._all)

@@ -47,6 +47,7 @@ class Subscription:
         "delivered",
         "head",
         "head_subject",
+        "is_active",
         "leaf_cluster",
         "link",
         "local",
@@ -105,6 +106,8 @@ class Subscription:
         self.defers = defers or stores
         """Whether the subscribing service may delay messages to batch them into one log entry (see ``engine.router``).
         """
+        self.is_active = False
+        """Whether the subscription belongs to an account at the moment."""
         self.max_msgs = 0
         """The number of deliveries after which the subscription is removed, or 0 for no limit (PRO-DLV-004)."""
         self.delivered = 0

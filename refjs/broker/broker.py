@@ -339,7 +339,7 @@ class Broker:
         self.leafnodes.announce(announcement)
 
     def run_until_idle(self) -> None:
-        """Run all pending work and fire due timers until the broker is idle."""
+        """Run all pending work and fire due timers until the broker is idle or the turn's budget is used up."""
         engine = self.engine
         self._work()
         if engine.now >= engine.timers.quiet_until:
@@ -347,16 +347,21 @@ class Broker:
             self._work()
 
     def _work(self) -> None:
-        """Deliver the server's internal messages and run the scheduled workers until no work remains."""
+        """Deliver the server's internal messages and run the scheduled workers until no work or no budget remains."""
         engine = self.engine
         if engine.router.posts or engine.router.deferred is not None:
             engine.router.deliver_posts()
         while engine.awake:
             awake, engine.awake = engine.awake, []
+            if engine.backlog.is_used and engine.backlog.must_postpone():
+                engine.postponed += awake  # The workers stay marked as awake, so that no other turn runs them.
+                return
             for worker in awake:
                 worker.awake = False
                 worker.work()
                 engine.router.deliver_posts()
+            if engine.backlog.is_used:
+                engine.backlog.end_round()
 
     def flush(self) -> list[Effect]:
         """Return the effects that have accumulated, including one write for each connection with pending output."""
@@ -378,6 +383,8 @@ class Broker:
         if self.engine.checks:
             effects += self.engine.checks
             self.engine.checks = []
+        if self.engine.backlog.is_used:
+            self.engine.backlog.end_turn(self.engine.now)
         return effects
 
     def _write_all(self, effects: list[Effect]) -> None:

@@ -226,7 +226,9 @@ class DetachedMember:
         cluster = self._logs.cluster
         cluster.now = now
         self.broker.run_until_idle()
-        while cluster.touched:
+        backlog = self.broker.engine.backlog
+        while cluster.touched and not backlog.is_spent:  # Groups that stay touched make the next turn due at once.
+            backlog.end_round()
             jetstream = self.broker.jetstream
             if jetstream is None or jetstream.ended or self.broker.engine.logs is not self._logs:
                 cluster.touched.clear()  # JetStream was disabled by a disk error or by a reload.

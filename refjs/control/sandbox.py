@@ -38,6 +38,8 @@ from refjs.types.units import MILLISECOND, SECOND, Nanos, ServerId
 
 _DRIFT_MAX: Final = 2 * MILLISECOND
 """While the clock is stopped, the real-time timers are corrected at most this often."""
+_DRAIN_MAX: Final = 1000
+"""The number of messages between members, and of fsyncs, after which the test server returns to its sockets."""
 _RECOVERY: Final = 20 * SECOND
 """The time within which a cluster notices a fault and elects new leaders."""
 
@@ -162,8 +164,13 @@ class Sandbox:
         return all((one in each.isolated) == (other in each.isolated) for each in self.outages.values())
 
     def drain(self) -> None:
-        """Deliver the messages between members, and complete fsyncs, until nothing is left."""
-        while self._immediate:
+        """Deliver the messages between members, and complete fsyncs, until nothing is left.
+
+        A message that circulates between streams always leaves more to do, so the work of one call is limited.
+        """
+        for _ in range(_DRAIN_MAX):
+            if not self._immediate:
+                return
             self._immediate.popleft()()
 
     def run(self) -> None:
@@ -188,11 +195,13 @@ class Sandbox:
     @property
     def is_busy(self) -> bool:
         """Whether a member has more work to do at the current time."""
-        return any(due is not None and due <= self.now for due in map(Member.deadline, self.members))
+        deadlines = map(Member.deadline, self.members)
+        return bool(self._immediate) or any(due is not None and due <= self.now for due in deadlines)
 
     def _arm(self) -> None:
         deadlines = [due for due in map(Member.deadline, self.members) if due is not None]
         deadlines += [each[0] for each in self._scheduled[:1]]
+        deadlines += [self.now] if self._immediate else []
         if not deadlines or self.is_closed:
             return
         wait = min(deadlines) - self.now
@@ -326,7 +335,7 @@ class Sandbox:
         nodes = [member.node for member in self.members if member.node is not None]
         while nodes and self.members[0].lag and not all(each.raft.leader for n in nodes for each in n.groups()):
             due = min(due for due in map(Member.cluster_deadline, self.members) if due is not None)
-            for member in self.members:
+            for member in () if self._immediate else self.members:  # No time passes while messages are on their way.
                 member.lag = max(0, member.lag - max(0, due - self.now))
             self.run()
 

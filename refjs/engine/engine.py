@@ -11,6 +11,7 @@ from refjs.account.external_services import OnlyUtc, TimeZones
 from refjs.account.verdict import Admitted, LoginRefused
 from refjs.engine.accounts import Accounts
 from refjs.engine.api_audit import ApiAudit
+from refjs.engine.backlog import Backlog
 from refjs.engine.closed_connections import ClosedConnections
 from refjs.engine.cluster_view import ClusterView
 from refjs.engine.connection import Connection
@@ -97,11 +98,12 @@ class Engine:
         self.rng = rng
         self.secrets = Secrets(crypto, rng)
         self.now = now
-        self.router = Router(rng.split(), hooks.write_logs, cluster_view.understands)
+        self.timers = Timers()
+        self.backlog = Backlog(self.timers, self._resume_backlog, self._log_drop, incremental=self.incremental)
+        self.router = Router(rng.split(), hooks.write_logs, cluster_view.understands, self.backlog)
         self.closed = ClosedConnections(options.max_closed_clients)
         self.audit = ApiAudit(options, self.accounts, self.router, rng, self.time)
         self.router.describe_client = self.audit.client_for_peers
-        self.timers = Timers()
         self.lines: list[LogLine] = []
         """The server log lines to emit after the broker has handled the current event."""
         self.shutdown_hooks: list[Callable[[ConnId], None]] = []
@@ -116,6 +118,8 @@ class Engine:
         """The number of open fast-ingest batches across all streams (STR-FST-003)."""
         self.awake: list[Worker] = []
         """The workers to run after the broker has handled the current event."""
+        self.postponed: list[Worker] = []
+        """The workers that wait for a later turn, because a loop of messages has used up a turn's budget."""
         self._listeners: dict[Subject, dict[Worker, None]] = {}
         self._discarded: list[Discarded[SubjectChain]] = []
         self._freeing = Timer(self._free)
@@ -152,6 +156,14 @@ class Engine:
         if not worker.awake:
             worker.awake = True
             self.awake.append(worker)
+
+    def _resume_backlog(self) -> None:
+        self.awake += self.postponed
+        self.postponed = []
+        self.router.deliver_backlog()
+
+    def _log_drop(self) -> None:
+        self.log_rate_limited(Level.WARN, "Dropping messages because too many are circulating between streams")
 
     def free(self, discarded: Discarded[SubjectChain]) -> None:
         """Free the memory of messages that a stream has discarded.

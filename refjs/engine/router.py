@@ -6,7 +6,7 @@ receivers are local subscriptions outside queue groups, ``Router.publish`` deliv
 
 The server queues its own messages with ``Router.post``. The server's queued messages are delivered in order after the
 current client operation. Queueing ensures that no internal service is called while another service is in the middle of
-its work.
+its work. If those messages form a loop, ``engine.backlog`` spreads the loop over several turns.
 
 **Deferred proposals.** Every log entry has a fixed cost in memory, on disk and especially in replication. To reduce the
 per-entry cost, a stream combines consecutive plain messages into one log entry. A consumer likewise combines
@@ -24,6 +24,7 @@ from refjs.account.account import Account
 from refjs.account.closed_counts import Tally
 from refjs.account.route import AccountReceivers, Route
 from refjs.account.subscription import AccountLink, Subscription
+from refjs.engine.backlog import SHORT_CHAIN, Backlog
 from refjs.engine.connection import Connection, LeafOrigin
 from refjs.engine.message_trace import (
     LEAF,
@@ -266,7 +267,7 @@ class Router:
     """Delivers messages, and tracks which connections have pending output."""
 
     def __init__(
-        self, rng: Rng, write_logs: Callable[[], None], understands: Callable[[str, Capability], bool]
+        self, rng: Rng, write_logs: Callable[[], None], understands: Callable[[str, Capability], bool], backlog: Backlog
     ) -> None:
         """Create a router that calls ``write_logs`` before sending any of the server's own messages.
 
@@ -283,6 +284,9 @@ class Router:
         self.posts: list[_Post] = []
         """The messages that the next call to ``deliver_posts`` will publish."""
         self._write_logs = write_logs
+        self._backlog = backlog
+        self._depth = 0
+        """The position of the current message in its chain of internal messages, or 0 if it came from outside."""
         self.deferred: Callable[[], None] | None = None
         """The callback that proposes the log entry that a stream or consumer is still batching, or None."""
         self.requester: RequestInfo | None = None
@@ -317,13 +321,33 @@ class Router:
         """
         if self.deferred is not None:
             self.propose_deferred()
+        if not self.posts:
+            return
+        before = self._depth
         while self.posts:
             self._write_logs()
+            self._depth += 1
             posts, self.posts = self.posts, []
             for account, message in posts:
                 self.publish(account, message)
             if self.deferred is not None:
                 self.propose_deferred()
+        self._depth = before
+
+    def deliver_backlog(self) -> None:
+        """Deliver as many of the delayed messages, and of the messages that they cause, as the turn's budget allows."""
+        self.deliver_posts()
+        self._depth = SHORT_CHAIN
+        while (hop := self._backlog.take_hop()) is not None:
+            subscription, message, requester = hop
+            if subscription.is_active and subscription.sink is not None:
+                if not subscription.defers:
+                    self.propose_deferred()
+                self.requester = requester
+                subscription.sink(message)
+                self.requester = None
+        self.deliver_posts()
+        self._depth = 0
 
     def drop_posts(self) -> None:
         """Discard all messages that the server has queued, without delivering them."""
@@ -469,7 +493,8 @@ class Router:
         """Deliver a message to a client or an internal service. Return whether the message counts as received."""
         sink = subscription.sink
         if sink is not None:
-            if self.trace is not None and self.trace.only and not subscription.stores:
+            is_skipped = self.trace is not None and self.trace.only and not subscription.stores
+            if is_skipped or (self._depth and self._backlog.hold(subscription, message, self.requester, self._depth)):
                 return True
             if self.deferred is not None and not subscription.defers:
                 self.propose_deferred()

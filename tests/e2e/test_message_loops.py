@@ -1,0 +1,63 @@
+"""Real servers keep serving clients while messages circulate between their streams."""
+
+from __future__ import annotations
+
+import json
+import time
+
+import pytest
+
+from refjs.testing.cluster import ClusterProcesses
+from refjs.testing.peer import RealServer, RefjsServer
+from tests.e2e.conftest import KINDS
+from tests.support.message_loops import ENDLESS_PULL, LOOPS, Loop
+from tests.support.requester import Requester
+
+pytestmark = pytest.mark.req("PRO-DLV-010")
+
+
+def check_loop(address: tuple[str, int], loop: Loop, replicas: int) -> None:
+    """Start ``loop``, and assert that new clients are served until the message has made 100 passes."""
+    deadline = time.monotonic() + 60
+    with Requester(address) as client:
+        for endpoint, body in loop.requests:
+            sent = {**body, "num_replicas": replicas} if endpoint.startswith("STREAM") else body
+            while "error" in (answer := client.ask(endpoint, sent)):  # A new cluster has no leader yet.
+                assert time.monotonic() < deadline, answer
+                time.sleep(0.1)
+        for consumer in loop.pulled:
+            client.publish(f"$JS.API.CONSUMER.MSG.NEXT.S.{consumer}", b"s.a", ENDLESS_PULL)
+        client.request("s.a", b"x")
+        passes = 0
+        while passes < 100:
+            began = time.monotonic()
+            with Requester(address) as newcomer:
+                passes = json.loads(newcomer.request("$JS.API.STREAM.INFO.S"))["state"]["last_seq"]
+            assert time.monotonic() < min(began + 5, deadline)
+
+
+@pytest.mark.parametrize("kind", KINDS)
+def test_if_two_streams_source_each_other_then_a_new_client_is_served(kind: type[RefjsServer | RealServer]) -> None:
+    """A standalone server accepts clients while a message circulates."""
+    with kind() as server:
+        check_loop((server.host, server.port), LOOPS["sources"], 1)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("name", LOOPS)
+@pytest.mark.parametrize("replicas", [1, 3])
+def test_if_a_message_circulates_in_a_cluster_then_a_new_client_is_served(name: str, replicas: int) -> None:
+    """A cluster accepts clients while a message circulates."""
+    with ClusterProcesses() as cluster:
+        server = cluster.servers["n1"]
+        assert server.wait_for_log("new metadata leader")
+        check_loop((server.host, server.port), LOOPS[name], replicas)
+
+
+@pytest.mark.parametrize("size", [1, 3])
+def test_if_a_message_circulates_in_a_test_server_then_a_new_client_is_served(size: int) -> None:
+    """A test server, which passes the messages of its cluster in memory, also returns to its sockets."""
+    with RefjsServer("--testing", jetstream=False) as root, Requester((root.host, root.port)) as control:
+        created = json.loads(control.request("$REFJS.create", json.dumps({"size": size, "frozen": True}).encode()))
+        host, _, port = created["url"].removeprefix("nats://").rpartition(":")
+        check_loop((host, int(port)), LOOPS["sources"], size)
