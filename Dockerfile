@@ -12,8 +12,9 @@ RUN python -m venv /opt/refjs \
     && /opt/refjs/bin/refjs install-nats-server /opt/refjs/bin
 
 FROM ${PYTHON_IMAGE}
-# Health checks in Compose files commonly call wget, which nats:alpine has.
-RUN apt-get update && apt-get install --yes --no-install-recommends wget && rm -rf /var/lib/apt/lists/*
+# Health checks in Compose files commonly call wget or nc, which nats:alpine has.
+RUN apt-get update && apt-get install --yes --no-install-recommends netcat-openbsd wget \
+    && rm -rf /var/lib/apt/lists/*
 COPY --from=build /opt/refjs /opt/refjs
 COPY docker/entrypoint.sh /usr/local/bin/docker-entrypoint.sh
 # The program and its configuration are at the paths of both nats:latest and nats:alpine.

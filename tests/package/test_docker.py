@@ -167,6 +167,14 @@ def test_settings(image: Stage) -> None:
         assert image.path(store).stat().st_mode & 0o007 == 0o007
 
 
+@pytest.mark.parametrize("package", ["wget", "netcat-openbsd"])
+def test_if_a_health_check_calls_wget_or_nc_then_the_image_has_it(package: str) -> None:
+    """The last stage installs the programs that health checks for ``nats:alpine`` use."""
+    steps = list(instructions())
+    last_stage = max(index for index, (verb, _) in enumerate(steps) if verb == "FROM")
+    assert any("apt-get install" in rest and package in rest.split() for _, rest in steps[last_stage:])
+
+
 @pytest.mark.parametrize("command", ["-v", "version", "nats-server -v", "/nats-server -v", "sh /nats-server -v"])
 def test_command_forms(image: Stage, command: str) -> None:
     """The entrypoint accepts flags alone, ``nats-server`` as the first word, and other programs."""
