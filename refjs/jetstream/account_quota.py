@@ -16,7 +16,7 @@ from refjs.engine.server_quota import ServerQuota
 from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.jetstream.stream_totals import Reservations, StoredBytes
-from refjs.types.config import StorageKind, StreamConfig
+from refjs.types.config import ConsumerConfig, StorageKind, StreamConfig
 
 if TYPE_CHECKING:
     from refjs.stream.stream import Stream
@@ -118,7 +118,7 @@ class AccountQuota:
         sets = [self.assigned, self.proposed] if with_proposed else [self.assigned]
         is_new = not any(config.name in each.configs for each in sets)
         count = sum(each.counts.get(config.num_replicas, 0) if self._tiers else len(each.configs) for each in sets)
-        if is_new and NO_LIMIT < limits.max_streams <= count:
+        if is_new and 0 < limits.max_streams <= count:
             return table.MAXIMUM_STREAMS_LIMIT
         refused = self._check_consumers(config)
         if refused is None and not (limits.max_bytes_required and config.max_bytes <= 0):
@@ -158,7 +158,7 @@ class AccountQuota:
         sets = [self.assigned, self.proposed] if with_proposed else [self.assigned]
         reserved = sum(self._counted(each.reserved.by_replicas(config.storage, config.name), config) for each in sets)
         wanted = config.max_bytes * self._copies(config) if config.max_bytes > 0 else 1
-        if limit == NO_LIMIT or reserved + wanted <= limit:
+        if limit <= NO_LIMIT or reserved + wanted <= limit:
             return self._server.check_reserved(config, self.assigned.configs.get(config.name))
         in_memory = config.storage is StorageKind.MEMORY
         return table.MEMORY_RESOURCES_EXCEEDED if in_memory else table.STORAGE_RESOURCES_EXCEEDED
@@ -192,7 +192,7 @@ class AccountQuota:
         A stream that this server does not host counts with the size that its servers last reported (CLU-ACC-003).
         """
         limit = _bytes(self._limits_of(config.num_replicas), config.storage)
-        if limit == NO_LIMIT:
+        if limit <= NO_LIMIT:
             return False
         if not self.limits_bytes:  # The account has no tier for this stream, so it may store nothing.
             return size > 0
@@ -220,16 +220,16 @@ class AccountQuota:
         ]
         return min(bounds, default=default)
 
-    @property
-    def ack_pending_max(self) -> int:
-        """The maximum number of unacknowledged messages per consumer, or 0 if the number is unlimited."""
-        bounds = [most for most in (self._limits.max_ack_pending, self._server.bounds.max_ack_pending) if most > 0]
+    def find_ack_pending_max(self, stream: StreamConfig, consumer: ConsumerConfig) -> int:
+        """Return the maximum number of unacknowledged messages for a consumer, or 0 if the number is unlimited."""
+        limits = self._limits_of(consumer.num_replicas or stream.num_replicas)
+        bounds = [most for most in (limits.max_ack_pending, self._server.bounds.max_ack_pending) if most > 0]
         return min(bounds, default=0)
 
     @property
     def request_batch_max(self) -> int:
         """The maximum batch size of a pull request, or 0 if the batch size is unlimited."""
-        return self._server.bounds.max_request_batch
+        return max(self._server.bounds.max_request_batch, 0)
 
     # -- queries --------------------------------------------------------------------------------------------------
 

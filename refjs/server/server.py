@@ -404,7 +404,9 @@ class Server:
             self._close_store()
 
     def _check_shares(self) -> None:
-        """Raise ``StartError`` if the account limits add up to more than the server's JetStream limits (CFG-JS-002)."""
+        """Raise ``StartError`` if the account limits add up to more than the server's JetStream limits (CFG-JS-007)."""
+        if self.options.cluster is not None and self.options.cluster.port:
+            return  # An account's limits cover all servers of the cluster together.
         limits = [each.jetstream for each in self.options.security.accounts if each.jetstream is not None]
         failed = "Can't start JetStream: Error enabling jetstream on configured accounts"
         if self._capacity.max_memory(self.options.js) < sum(max(each.max_memory, 0) for each in limits):
@@ -502,7 +504,7 @@ class Server:
             max_payload=limits.max_payload,
             max_control_line=limits.max_control_line,
             max_connections=limits.max_connections,
-            max_closed_clients=limits.max_closed_clients,
+            max_closed_clients=max(limits.max_closed_clients, 0),
             max_subscriptions=limits.max_subscriptions,
             max_sub_tokens=limits.max_subject_tokens,
             ping_interval=limits.ping_interval,

@@ -66,6 +66,8 @@ class Imports:
 
 def read_limits(body: Fields) -> AccountLimitClaims:
     """Parse the account limits in ``body``. Raise ``ClaimsError`` if a field is invalid."""
+    default = _read_jetstream(body)
+    tiers = tuple([(name, _read_jetstream(Fields(tier))) for name, tier in body.members("tiered_limits")])
     return AccountLimitClaims(
         shared=AccountLimits(
             max_connections=body.number("conn"),
@@ -78,25 +80,24 @@ def read_limits(body: Fields) -> AccountLimitClaims:
         max_exports=body.number("exports"),
         wildcard_exports=body.flag("wildcards"),
         disallow_bearer=body.flag("disallow_bearer"),
-        jetstream=_jetstream(body),
-        jetstream_tiers=tuple(
-            [(name, limits) for name, tier in body.members("tiered_limits") if (limits := _jetstream(Fields(tier)))]
-        ),
+        jetstream=default if _allows_storage(default) else None,
+        jetstream_tiers=tiers if any(_allows_storage(limits) for _, limits in tiers) else (),
     )
 
 
-def _jetstream(body: Fields) -> JetStreamLimits | None:
-    """Return the JetStream limits, or None if neither a memory limit nor a disk limit is set."""
-    if not body.number("mem_storage") and not body.number("disk_storage"):
-        return None
+def _allows_storage(limits: JetStreamLimits) -> bool:
+    return bool(limits.max_memory or limits.max_storage)
+
+
+def _read_jetstream(body: Fields) -> JetStreamLimits:
     return JetStreamLimits(
         max_memory=body.number("mem_storage"),
         max_storage=body.number("disk_storage"),
         max_streams=body.number("streams"),
         max_consumers=body.number("consumer"),
-        max_ack_pending=body.number("max_ack_pending") or NO_LIMIT,
-        memory_max_stream_bytes=body.number("mem_max_stream_bytes") or NO_LIMIT,
-        storage_max_stream_bytes=body.number("disk_max_stream_bytes") or NO_LIMIT,
+        max_ack_pending=max(body.number("max_ack_pending"), 0) or NO_LIMIT,
+        memory_max_stream_bytes=max(body.number("mem_max_stream_bytes"), 0) or NO_LIMIT,
+        storage_max_stream_bytes=max(body.number("disk_max_stream_bytes"), 0) or NO_LIMIT,
         max_bytes_required=body.flag("max_bytes_required"),
     )
 

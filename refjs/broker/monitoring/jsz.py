@@ -151,7 +151,7 @@ def _leaders_only(options: JszOptions) -> bool:
 
 def _allowed(limit: int) -> int:
     """Return a limit as nats-server displays it, using the largest 64-bit unsigned integer for "unlimited"."""
-    return _UNLIMITED if limit == NO_LIMIT else limit
+    return _UNLIMITED if limit <= NO_LIMIT else limit
 
 
 def _stream(stream: LocalStream, options: JszOptions) -> str:

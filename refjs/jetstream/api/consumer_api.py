@@ -85,8 +85,9 @@ class ConsumerApi:
         if isinstance(config, ApiError):
             request.refuse(config)
             return
-        if asked.config.max_ack_pending == 0 and 0 < self._streams.quota.ack_pending_max < config.max_ack_pending:
-            config.max_ack_pending = self._streams.quota.ack_pending_max
+        ack_pending_max = self._streams.quota.find_ack_pending_max(stream.replica.stream.config, config)
+        if asked.config.max_ack_pending == 0 and 0 < ack_pending_max < config.max_ack_pending:
+            config.max_ack_pending = ack_pending_max
         batch_max = self._streams.quota.request_batch_max
         if batch_max and not config.max_batch and not config.deliver_subject:
             config.max_batch = batch_max
@@ -134,7 +135,7 @@ class ConsumerApi:
         batch_max = self._streams.quota.request_batch_max
         if 0 < batch_max < config.max_batch:
             return table.CONSUMER_MAX_REQUEST_BATCH_EXCEEDED.filled(batch_max)
-        limit = self._streams.quota.ack_pending_max
+        limit = self._streams.quota.find_ack_pending_max(stream_config, config)
         if 0 < limit < config.max_ack_pending:
             return table.CONSUMER_MAX_PENDING_ACK_EXCESS.filled(limit)
         error = rules.check(config, stream_config, profile)

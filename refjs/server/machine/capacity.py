@@ -10,6 +10,7 @@ import os
 from pathlib import Path
 from typing import Final, final
 
+from refjs.account.config import NO_LIMIT
 from refjs.engine.server_quota import REQUEST_QUEUE_LIMIT, JetStreamBounds
 from refjs.lazy_dataclass import dataclass
 from refjs.server.options import JetStreamConfig
@@ -37,8 +38,8 @@ class Capacity:
     def bounds(self, js: JetStreamConfig) -> JetStreamBounds:
         """Return JetStream's memory and storage limits as a ``JetStreamBounds`` object for the broker."""
         return JetStreamBounds(
-            max_memory=js.max_memory,
-            max_storage=js.max_storage,
+            max_memory=max(js.max_memory, NO_LIMIT),
+            max_storage=max(js.max_storage, NO_LIMIT),
             own_memory=self.memory,
             own_storage=self.storage,
             max_ack_pending=js.max_ack_pending,
