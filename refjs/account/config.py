@@ -237,7 +237,10 @@ class AccountLimits:
 @final
 @dataclass(frozen=True, slots=True)
 class JetStreamLimits:
-    """An account's JetStream resource limits, with all sizes in bytes (CFG-JS-003)."""
+    """An account's JetStream resource limits, with all sizes in bytes (CFG-JS-003).
+
+    A negative value means unlimited. So does 0, except in ``max_memory`` and ``max_storage`` (STR-ACC-005).
+    """
 
     max_memory: int = NO_LIMIT
     max_storage: int = NO_LIMIT
@@ -324,3 +327,5 @@ class SecurityConfig:
     """The names of the algorithms that JWTs may use. An empty tuple allows all (PRO-AUT-022)."""
     server_tags: tuple[str, ...] = ()
     """The server's tags, which auth callout requests include (PRO-AUT-006)."""
+    requires_login: bool = False
+    """Whether an ``authorization`` block without credentials for ``$G`` keeps anonymous clients out (PRO-ACC-015)."""

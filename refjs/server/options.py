@@ -153,6 +153,8 @@ class LeafRemote:
     isolate: bool = False
     request_isolation: bool = False
     ignore_discovered_servers: bool = False
+    dial_timeout: Nanos = 0
+    """The time limit for opening the TCP connection, or 0 to use the operating system's limit."""
 
 
 @final

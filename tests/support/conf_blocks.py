@@ -16,6 +16,7 @@ _ISSUER: Final = "ABJHLOVMPA4CI6R5KLNGOB4GSLNIY7IOUPAJC4YFNDLQVIOBYQGUWVLA"
 BLOCKS: Final = {
     "{}": (
         "listen client_advertise port server_name host net debug trace trace_verbose trace_headers logtime logtime_utc "
+        "no_sublist_cache accounts_resolver allowed_algorithms "
         "mappings maps disable_sublist_cache accounts authorization http http_port monitor_port https https_port "
         "http_base_path cluster gateway leaf leafnodes store_dir storedir jetstream logfile log_file "
         "logfile_size_limit log_size_limit logfile_max_num log_max_num syslog remote_syslog pidfile pid_file "
@@ -57,6 +58,7 @@ BLOCKS: Final = {
         "max_connections max_conn max_subscriptions max_subs max_payload max_pay max_leafnodes max_leafs nonsense"
     ),
     "accounts {{ A {{ jetstream {{ {} }} }} }}": (
+        "memory "
         "max_memory max_mem mem max_store max_file max_disk store disk max_streams streams max_consumers consumers "
         "max_bytes_required max_stream_bytes max_bytes memory_max_stream_bytes mem_max_stream_bytes "
         "disk_max_stream_bytes store_max_stream_bytes max_ack_pending cluster_traffic nonsense"
@@ -78,7 +80,8 @@ BLOCKS: Final = {
         "enabled strict store_dir storedir store max_memory_store max_mem_store max_mem max_file_store max_file domain "
         "encryption_key key ek prev_key cipher sync sync_interval extension_hint limits tpm unique_tag "
         "max_outstanding_catchup max_buffered_size max_buffered_msgs request_queue_limit info_queue_limit "
-        "meta_compact meta_compact_size meta_compact_sync max_concurrent_io nonsense"
+        "meta_compact meta_compact_size meta_compact_sync max_concurrent_io enable prev_ek prev_encryption_key "
+        "nonsense"
     ),
     "jetstream {{ limits {{ {} }} }}": (
         "max_ack_pending max_ha_assets max_request_batch duplicate_window batch default_max_consumers nonsense"
@@ -100,7 +103,8 @@ BLOCKS: Final = {
     "websocket {{ authorization {{ {} }} }}": "user username password pass token timeout nonsense",
     "leafnodes {{ {} }}": (
         "host net port listen authorization remotes reconnect reconnect_delay reconnect_interval tls no_advertise "
-        "advertise min_version compression isolate_leafnode_interest isolate write_deadline write_timeout nonsense"
+        "advertise min_version compression isolate_leafnode_interest isolate write_deadline write_timeout nonsense "
+        "leafnode_advertise minimum_version dial_timeout ping_interval ping_max"
     ),
     "leafnodes {{ authorization {{ {} }} }}": (
         "user username pass password timeout users account nkey proxy_required nonsense"
@@ -112,7 +116,8 @@ BLOCKS: Final = {
         "url urls account local creds credentials nkey seed tls hub deny_import deny_imports deny_export deny_exports "
         "no_randomize dont_randomize compression ws_compress ws_compression websocket_compression ws_no_masking "
         "websocket_no_masking jetstream_cluster_migrate js_cluster_migrate isolate isolate_leafnode_interest "
-        "request_isolation disabled proxy first_info_timeout ignore_discovered_servers nonsense"
+        "request_isolation disabled proxy first_info_timeout ignore_discovered_servers dial_timeout websocket_compress "
+        "nonsense"
     ),
     "cluster {{ {} }}": (
         "name listen host net port authorization routes tls cluster_advertise advertise no_advertise connect_retries "
@@ -131,6 +136,8 @@ MORE: Final = {
         "{user: a, token: b}",
         "{users: [{user: a}, {user: a}]}",
         "{users: [{pass: a}]}",
+        '{users: [{user: a, nkey: ""}]}',
+        '{users: [{nkey: ""}]}',
         "{timeout: 61}",
         '{timeout: "2m"}',
         "{users: [{user: u, permissions: {publish: a..b}}]}",
@@ -159,6 +166,8 @@ MORE: Final = {
         "{A: {exports: [{stream: foo.*, account_token_position: 2}]}}",
         "{A: {exports: [{stream: foo.*, account_token_position: 3}]}}",
         "{A: {msg_trace: {sampling: 50}}}",
+        '{A: {jetstream: {cluster_traffic: ""}}}',
+        "{NAME: a, LIMITS: {max_conn: 1}, A: {users: [{user: $NAME}], limits: $LIMITS}}",
         "{A: {nkey: UDXU4RCSJNZOIQHZNWXHXORDPRTGNJAHAHFRGZNEEJCPQTT2M7NLCNF4}}",
         "{A: {users: [{user: a, password: b}], jetstream: enabled}}",
         "{A: {jetstream: {max_mem: 1M, max_file: 1G, max_streams: 5, max_consumers: 5}}}",
@@ -178,6 +187,8 @@ MORE: Final = {
         '{max_mem: "1G", max_file: 10TB}',
         '{max_mem: "1GB"}',
         '{max_mem: "12"}',
+        '{max_mem: "", max_file: "-1G"}',
+        '{meta_compact_size: "-2K"}',
         '{sync_interval: "always"}',
         "{store_dir: a}\nstore_dir: b",
     ),
@@ -187,12 +198,21 @@ MORE: Final = {
         "{certs: [{cert_file: a, key_file: b}], cert_file: c, key_file: d}",
         '{handshake_first: auto, min_version: "1.3"}',
         '{min_version: "1.1"}',
+        '{handshake_first: "on"}',
+        '{handshake_first: "False"}',
+        "{handshake_first: auto_fallback}",
         "{cipher_suites: [TLS_RSA_WITH_AES_128_CBC_SHA]}",
         "{cipher_suites: [TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256, TLS_AES_128_GCM_SHA256]}",
         "{curve_preferences: [X]}",
         "{pinned_certs: [7f83b1657ff1fc53b92dc18148a1d65dfc2d4b1fa3d677284addd200126d9069]}",
     ),
-    "cluster": ('{routes: ["://"]}', '{routes: ["nats://h:x"]}', '{routes: ["nats://u:p@h:1/x", "h"]}'),
+    "system_account": ('""',),
+    "cluster": (
+        "{permissions: {}}",
+        '{routes: ["://"]}',
+        '{routes: ["nats://h:x"]}',
+        '{routes: ["nats://u:p@h:1/x", "h"]}',
+    ),
     "listen": (
         '"[x:5"',
         '"x]:5"',

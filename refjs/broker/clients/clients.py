@@ -111,7 +111,7 @@ class Clients:
         connections = list(self._router.connections.values())
         for connection in connections:
             self.logins.limit_again(connection)
-        for connection in connections[self._engine.options.max_connections :]:
+        for connection in connections[max(self._engine.options.max_connections, 0) :]:
             if not connection.closing:
                 self._engine.log_client_error(connection, _TOO_MANY)
                 connection.fail(_TOO_MANY)
@@ -391,7 +391,8 @@ class Clients:
     def _ping_interval(self, connection: Connection) -> Nanos:
         options = self._engine.options
         by_websocket = connection.kind is ConnectionKind.WEBSOCKET
-        return (options.websocket_ping_interval if by_websocket else 0) or options.ping_interval
+        interval = (options.websocket_ping_interval if by_websocket else 0) or options.ping_interval
+        return max(interval, 1)  # A negative interval would send all pings in one turn.
 
     def ping(self, connection: Connection) -> None:
         """Send a PING, or close the connection as stale if too many PINGs are unanswered (PRO-LIV-001)."""

@@ -61,9 +61,11 @@ def _knows_the_system_only(security: SecurityConfig) -> bool:
 
     If only the system account has users, clients may connect without credentials.
     """
-    names = [account.name for account in security.accounts]
-    plain = SecurityConfig(accounts=security.accounts, system_account=security.system_account)
-    return names == [security.system_account] and security == plain
+    # The global account is listed if the configuration has top-level mappings.
+    names = [account.name for account in security.accounts if account.name != GLOBAL or account.users]
+    has_own_rules = security.users or security.token or security.callout or security.default_permissions
+    is_closed = security.requires_login or has_own_rules or security.no_auth_user or security.trust
+    return names == [security.system_account] and not is_closed
 
 
 @final

@@ -225,7 +225,8 @@ class HubRemote:
                 connection, where(url), compressed=self._remote.websocket_compression
             )
         layer = TlsClientLayer(upper)
-        await asyncio.get_running_loop().create_connection(lambda: layer, url.host, _port(url))
+        async with asyncio.timeout(self._remote.dial_timeout / SECOND or None):
+            await asyncio.get_running_loop().create_connection(lambda: layer, url.host, _port(url))
         try:
             if self._handshake_first(url):
                 await self._secure(layer, tls_name)

@@ -152,4 +152,5 @@ def _security(config: LeafConfig) -> SecurityConfig | None:
     for user in users:
         known = UserConfig(user.name, user.password, user.nkey, user.permissions, user.connection_types)
         by_account.setdefault(user.account or GLOBAL, []).append(known)
-    return SecurityConfig(tuple(AccountConfig(name, users=tuple(known)) for name, known in by_account.items()))
+    accounts = tuple(AccountConfig(name, users=tuple(known)) for name, known in by_account.items())
+    return SecurityConfig(accounts, requires_login=True)

@@ -28,6 +28,8 @@ def accounts(value: Value | None, notes: Notes) -> tuple[AccountConfig, ...]:
         return _named(value.content, notes)
     found: list[AccountConfig] = []
     for name, entry in entries(value):
+        if entry.used:
+            continue  # The entry defines a variable, not an account.
         if not isinstance(entry.content, dict):
             notes.add(entry.location, "Expected map entries for accounts")
         elif name == _GLOBAL:
@@ -138,7 +140,7 @@ def _jetstream_block(value: Value, notes: Notes) -> JetStreamLimits:
 
 def _cluster_traffic(block: Block) -> None:
     found = block.taken("cluster_traffic")
-    if found is None or found[1].content in ("system", "owner"):
+    if found is None or found[1].content in ("system", "owner", ""):
         return
     value = found[1]
     wanted = "'system' or 'owner' string value for \"cluster_traffic\""
@@ -188,7 +190,7 @@ def _trace(block: Block) -> tuple[str, int]:
             sampling = _ALWAYS if asked is None else _sampling(block, asked)
             inner.finish()
             if asked is not None and not destination:
-                block.note(value, "Trace destination sampling ignored since no destination was set")
+                block.notes.warn(value.location, "Trace destination sampling ignored since no destination was set")
         case _:
             kind = go_type(value.content)
             block.note(

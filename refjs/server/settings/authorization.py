@@ -45,14 +45,14 @@ def authorization(value: Value | None, notes: Notes) -> Authorization:
         notes.add(value.location, conversion(value, MAP))
         return Authorization()
     block = Block(value, notes)
-    timeout_said = block.has("timeout")
+    limit, timeout_said = timeout(block, "authorization")
     listed, rights = block.take("users"), block.take("default_permissions", "default_permission", "permissions")
     callout = block.take("auth_callout", "auth_hook")
     found = Authorization(
         block.text("user", "username"),
         block.text("pass", "password"),
         block.text("token"),
-        timeout(block, "authorization"),
+        limit,
         timeout_said,
         () if listed is None else users(listed, notes),
         None if rights is None else permissions(rights, notes),
@@ -64,18 +64,18 @@ def authorization(value: Value | None, notes: Notes) -> Authorization:
     return found
 
 
-def timeout(block: Block, where: str) -> Nanos:
-    """Parse the authentication timeout. A timeout longer than one minute is reported as an error."""
+def timeout(block: Block, where: str) -> tuple[Nanos, bool]:
+    """Return the authentication timeout and whether it is configured. More than one minute causes a warning."""
     limit, value = block.timeout("timeout", DEFAULT_TIMEOUT, where=where)
     if value is not None and limit > _TIMEOUT_HIGH:
         shown = go_value(value.content)
         seconds = f"{limit // SECOND}.{limit % SECOND // 1_000:06d}"
-        block.note(
-            value,
+        block.notes.warn(
+            value.location,
             f'invalid use of field "timeout": timeout of {shown} ({seconds} seconds) is high, consider keeping it '
             "under 60 seconds. possibly caused by unquoted duration; use '1m' instead of 1m, for example",
         )
-    return limit
+    return limit, value is not None
 
 
 def check_choice(auth: Authorization, value: Value, notes: Notes, *, accounts: bool) -> None:

@@ -211,11 +211,19 @@ class Block:
         self.note_type(value, "int64")
         return default
 
+    def interval(self, *names: str, default: Nanos, called: str = "") -> Nanos:
+        """Return the value of a duration field in which 0 or a negative duration selects the default."""
+        return max(self.duration(*names, called=called), 0) or default
+
     def timeout(self, name: str, default: Nanos, *, where: str) -> tuple[Nanos, Value | None]:
-        """Parse a timeout that is given in seconds or as a duration string.
+        """Parse a timeout that is given in seconds or as a duration string. A timeout of 0 selects the default.
 
         Return the timeout together with the configuration field that set it, if there is such a field.
         """
+        timeout, value = self._read_timeout(name, default, where)
+        return (timeout, value) if timeout else (default, None)
+
+    def _read_timeout(self, name: str, default: Nanos, where: str) -> tuple[Nanos, Value | None]:
         value = self.take(name)
         if value is None:
             return default, None

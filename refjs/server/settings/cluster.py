@@ -60,7 +60,8 @@ def cluster(value: Value | None, notes: Notes) -> ClusterConfig | None:
 
 
 def _permissions(value: Value | None, notes: Notes) -> Permissions | None:
-    return None if value is None else permissions(value, notes, bare=True)
+    """Parse the route permissions. An empty block restricts nothing, so it counts as absent."""
+    return None if value is None or value.content == {} else permissions(value, notes, bare=True)
 
 
 def _name(block: Block) -> str:

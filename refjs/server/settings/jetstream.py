@@ -11,7 +11,7 @@ from refjs.server.conf.values import Location, Value
 from refjs.server.options import JetStreamConfig
 from refjs.server.settings.accounts import size
 from refjs.server.settings.block import Block, Notes, bad_duration, go_type, go_value
-from refjs.types.digits import read_u64
+from refjs.subject.functions import parse_integer
 from refjs.types.quoting import go_quote
 from refjs.types.time_text import parse_duration
 from refjs.types.units import MINUTE, Nanos
@@ -66,14 +66,14 @@ def _block(block: Block) -> JetStreamBlock:
         strict=_strict(block),
         sync_interval=interval,
         sync_always=always,
-        unique_tag=block.text("unique_tag"),
+        unique_tag=block.text("unique_tag").strip(),
         request_queue_limit=max(size(block, "request_queue_limit"), 0),
         info_queue_limit=max(size(block, "info_queue_limit"), 0),
         by_block=True,
     )
     config = _limits(block, _encryption(block, config))
     found = JetStreamBlock(
-        block.flag("enabled", default=True), block.path("store_dir", "storedir", "store"), store_at, config
+        block.flag("enabled", "enable", default=True), block.path("store_dir", "storedir", "store"), store_at, config
     )
     block.finish()
     return found
@@ -81,7 +81,7 @@ def _block(block: Block) -> JetStreamBlock:
 
 def _encryption(block: Block, config: JetStreamConfig) -> JetStreamConfig:
     """Parse the settings for encryption at rest (CFG-JS-005)."""
-    key, prev_key = block.text("encryption_key", "key", "ek"), block.text("prev_key")
+    key, prev_key = block.text("encryption_key", "key", "ek"), block.text("prev_key", "prev_ek", "prev_encryption_key")
     at = block.location_of("cipher")
     cipher = block.text("cipher", default="chacha")
     if cipher.lower() not in _CIPHERS:
@@ -97,9 +97,9 @@ def _encryption(block: Block, config: JetStreamConfig) -> JetStreamConfig:
 def _take_what_has_no_effect(block: Block) -> None:
     """Validate and ignore the settings that only tune nats-server's internals."""
     for name in ("max_outstanding_catchup", "max_buffered_size", "meta_compact_size"):
-        location = block.location_of(name)
-        if _size(block, name, (name,), 0) < 0 and name == "meta_compact_size":
-            block.notes.add(location, f"Expected an absolute size for {go_quote(name)}, got -1")
+        value = block.peek(name)
+        if _size(block, name, (name,), 0) < 0 and name == "meta_compact_size" and value is not None:
+            block.note(value, f"Expected an absolute size for {go_quote(name)}, got {go_value(value.content)}")
     size(block, "max_buffered_msgs")
     _absolute(block, "meta_compact", "", (0, 1 << 63))
     _absolute(block, "max_concurrent_io", f" between {_IO[0]} and {_IO[1]}", _IO)
@@ -126,13 +126,15 @@ def _size(block: Block, called: str, names: tuple[str, ...], default: int) -> in
             pass
         case int():
             return value.content
+        case "":
+            return 0
         case str():
             unit = _UNITS.get(value.content[-1:])
-            number = read_u64(value.content[:-1].encode())
-            if number is None and value.content:
+            number = parse_integer(value.content[:-1].encode())
+            if number is None:
                 wrong = go_quote(value.content[:-1])
                 block.note(value, f"{called} strconv.ParseInt: parsing {wrong}: invalid syntax")
-            elif unit is None or number is None:
+            elif unit is None:
                 block.note(value, f"{called} sizes defined as strings must end in K, M, G, T")
             else:
                 return number * unit
@@ -158,7 +160,7 @@ def _sync(block: Block) -> tuple[Nanos, bool]:
     if value is not None and isinstance(value.content, str) and value.content.lower() == "always":
         block.take(*names)
         return _SYNC_INTERVAL, True
-    return block.duration(*names, default=_SYNC_INTERVAL), False
+    return block.interval(*names, default=_SYNC_INTERVAL), False
 
 
 def _limits(outer: Block, config: JetStreamConfig) -> JetStreamConfig:

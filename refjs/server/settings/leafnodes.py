@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import re
 from typing import Final
 
@@ -18,7 +19,7 @@ from refjs.server.settings.rights import subjects
 from refjs.server.settings.tls import tls
 from refjs.server.settings.urls import read_url, redacted
 from refjs.types.quoting import go_quote
-from refjs.types.units import SECOND
+from refjs.types.units import SECOND, Nanos
 
 _VERSION: Final = re.compile("([0-9]+)[.]([0-9]+)[.]([0-9]+)(-[0-9A-Za-z.-]+)?")
 _OLDEST: Final = (2, 8)
@@ -35,11 +36,12 @@ def leafnodes(value: Value | None, notes: Notes) -> LeafConfig | None:
     where = leafnode_address(block)
     auth = _authorization(block.take("authorization"), notes)
     remotes = block.take("remotes")
+    dial_timeout = block.interval("dial_timeout", default=0)
     write_timeout(block)
     config = LeafConfig(
         host=where.host or ANY_HOST,
         port=where.port,
-        advertise=block.text("advertise"),
+        advertise=block.text("advertise", "leafnode_advertise"),
         no_advertise=block.flag("no_advertise"),
         user=auth.user,
         password=auth.password,
@@ -48,8 +50,8 @@ def leafnodes(value: Value | None, notes: Notes) -> LeafConfig | None:
         users=auth.users,
         auth_timeout=auth.auth_timeout,
         tls=tls(block.take("tls"), notes),
-        remotes=() if remotes is None else _remotes(remotes, notes),
-        reconnect=block.duration(
+        remotes=() if remotes is None else _remotes(remotes, notes, dial_timeout),
+        reconnect=block.interval(
             "reconnect", "reconnect_delay", "reconnect_interval", default=SECOND, called="reconnect"
         ),
         min_version=_min_version(block),
@@ -64,8 +66,8 @@ def leafnodes(value: Value | None, notes: Notes) -> LeafConfig | None:
 
 
 def _min_version(block: Block) -> str:
-    location = block.location_of("min_version")
-    version = block.text("min_version")
+    location = block.location_of("min_version", "minimum_version")
+    version = block.text("min_version", "minimum_version")
     if not version:
         return ""
     parts = _VERSION.fullmatch(version)
@@ -93,7 +95,7 @@ def _authorization(value: Value | None, notes: Notes) -> LeafConfig:
         nkey=block.text("nkey"),
         account=block.text("account"),
         users=() if listed is None else _users(listed, notes),
-        auth_timeout=timeout(block, "leafnode authorization"),
+        auth_timeout=timeout(block, "leafnode authorization")[0],
     )
     if block.flag("proxy_required"):
         notes.add(value.location, "proxy_required is not supported by refjs")
@@ -131,21 +133,21 @@ def _users(value: Value, notes: Notes) -> tuple[LeafUser, ...]:
 # -- remotes ------------------------------------------------------------------------------------------------
 
 
-def _remotes(value: Value, notes: Notes) -> tuple[LeafRemote, ...]:
+def _remotes(value: Value, notes: Notes, dial_timeout: Nanos) -> tuple[LeafRemote, ...]:
     if not isinstance(value.content, list):
         notes.add(value.location, f"Expected remotes field to be an array, got {go_type(value.content)}")
         return ()
     found: list[LeafRemote] = []
     for entry in value.content:
         if isinstance(entry.content, dict):
-            found.append(_remote(entry, notes))
+            found.append(_remote(entry, notes, dial_timeout))
         else:
             shown = go_value(entry.content)
             notes.add(entry.location, f"Expected remote leafnode entry to be a map/struct, got {shown}")
     return tuple(found)
 
 
-def _remote(value: Value, notes: Notes) -> LeafRemote:
+def _remote(value: Value, notes: Notes, dial_timeout: Nanos) -> LeafRemote:
     block = Block(value, notes)
     denied_imports = block.take("deny_imports", "deny_import")
     denied_exports = block.take("deny_exports", "deny_export")
@@ -154,7 +156,7 @@ def _remote(value: Value, notes: Notes) -> LeafRemote:
     remote = LeafRemote(
         urls=_urls(block),
         account=block.text("account", "local"),
-        credentials=block.path("credentials", "creds"),
+        credentials=_credentials_path(block),
         nkey=_seed(block),
         tls=tls(block.take("tls"), notes, outgoing=True),
         hub=block.flag("hub"),
@@ -162,16 +164,25 @@ def _remote(value: Value, notes: Notes) -> LeafRemote:
         deny_exports=() if denied_exports is None else subjects(denied_exports, notes),
         no_randomize=block.flag("no_randomize", "dont_randomize"),
         compression=compression(block),
-        websocket_compression=block.flag("ws_compress", "ws_compression", "websocket_compression"),
+        websocket_compression=block.flag(
+            "ws_compress", "ws_compression", "websocket_compress", "websocket_compression"
+        ),
         websocket_no_masking=block.flag("ws_no_masking", "websocket_no_masking"),
-        first_info_timeout=block.duration("first_info_timeout", default=SECOND),
+        first_info_timeout=block.interval("first_info_timeout", default=SECOND),
         disabled=block.flag("disabled") or needs_proxy,
         isolate=block.flag("isolate_leafnode_interest", "isolate"),
         request_isolation=block.flag("request_isolation"),
         ignore_discovered_servers=block.flag("ignore_discovered_servers"),
+        dial_timeout=block.interval("dial_timeout", default=dial_timeout),
     )
     block.finish()
     return remote
+
+
+def _credentials_path(block: Block) -> str:
+    """Return the path of the credentials file, with a leading ``~`` and environment variables expanded."""
+    path = block.path("credentials", "creds")
+    return path if "\0" in path else os.path.expanduser(os.path.expandvars(path))  # noqa: PTH111 - works without a home directory
 
 
 def _urls(block: Block) -> tuple[str, ...]:

@@ -96,12 +96,12 @@ def _handshake_timeout(block: Block) -> Nanos:
         case bool():
             pass
         case int():
-            return value.content * SECOND
+            return max(value.content, 0) * SECOND or _HANDSHAKE_TIMEOUT
         case str():
             duration = parse_duration(value.content)
             if duration is None:
                 block.note(value, bad_duration(value.content))
-            return duration or _HANDSHAKE_TIMEOUT
+            return max(duration or 0, 0) or _HANDSHAKE_TIMEOUT
         case _:
             pass
     block.note(value, f"error parsing handshake timeout: unsupported type {go_type(value.content)}")

@@ -46,16 +46,17 @@ def operator_mode(block: Block) -> ResolverConfig:
 
 def allowed_algorithms(block: Block) -> tuple[str, ...]:
     """Parse ``allowed_algorithms`` (PRO-AUT-022). The result has the names in nats-server's spelling."""
-    value = block.take("allowed_algorithms")
-    if value is None:
+    location = block.location_of("allowed_algorithms")
+    names = block.texts("allowed_algorithms", of="allowed_algorithms")
+    if names is None:
         return ()
-    location, names = value.location, block.texts_in(value, of="allowed_algorithms")
     found = [name if name == _POST_QUANTUM else name.lower() for name in names]
     unknown = [name for name, known in zip(names, found, strict=True) if known not in (*ALGORITHMS, _POST_QUANTUM)]
-    if value.content == []:
+    if not names:
         block.notes.add(location, "allowed_algorithms cannot be empty")
     elif unknown:
-        block.notes.add(location, f"unsupported algorithm {go_quote(unknown[0])} in allowed_algorithms")
+        for name in unknown:
+            block.notes.add(location, f"unsupported algorithm {go_quote(name)} in allowed_algorithms")
     elif set(found) == {_POST_QUANTUM}:
         block.notes.add(location, _ONLY_POST_QUANTUM)
     elif _POST_QUANTUM in found:
@@ -121,7 +122,7 @@ def _preload(block: Block) -> tuple[tuple[str, str], ...]:
 
 
 def _resolver(block: Block) -> ResolverConfig:
-    value = block.take("resolver", "account_resolver")
+    value = block.take("resolver", "account_resolver", "accounts_resolver")
     if value is None:
         return ResolverConfig()
     match value.content:
@@ -188,7 +189,7 @@ def _duration(block: Block, name: str) -> Nanos:
     duration = parse_duration(text)
     if duration is None:
         block.notes.add(block.location, bad_duration(text))
-    return duration or 0
+    return max(duration or 0, 0)
 
 
 def _verify() -> Verify:

@@ -16,6 +16,14 @@ from refjs.types.units import MILLISECOND, SECOND, Nanos
 
 _DEFAULT_TIMEOUT: Final = 2 * SECOND
 _AUTO: Final = 50 * MILLISECOND
+_HANDSHAKE_FIRST: Final = {
+    "true": (True, 0),
+    "on": (True, 0),
+    "false": (False, 0),
+    "off": (False, 0),
+    "auto": (True, _AUTO),
+    "auto_fallback": (True, _AUTO),
+}
 _UNKNOWN: Final = "error parsing tls config, unknown field {}"
 _PIN: Final = re.compile("[0-9a-fA-F]{64}")
 _VERSIONS: Final = ("1.0", "1.1", "1.2", "1.3")
@@ -306,8 +314,8 @@ def _handshake_first(block: Block) -> tuple[bool, Nanos]:
         case bool():
             return value.content, 0
         case str():
-            if value.content.lower() == "auto":
-                return True, _AUTO
+            if value.content.lower() in _HANDSHAKE_FIRST:
+                return _HANDSHAKE_FIRST[value.content.lower()]
             delay = parse_duration(value.content)
             if delay is not None:
                 return True, delay

@@ -48,6 +48,8 @@ from refjs.types.units import SECOND, Nanos
 
 _INT32_MAX: Final = (1 << 31) - 1
 _JWT_CONNECT_LINE: Final = 65_536
+_NO_CLIENTS: Final = -1
+"""The value that nats-server reports if ``max_connections`` is 0. Such a server refuses every client."""
 _LAME_DUCK_MIN: Final = 30 * SECOND
 _DEFAULTS: Final = Limits()
 _FLAGS_NOT_DONE: Final = ("js_api_reply_v2",)
@@ -180,6 +182,7 @@ def _security(block: Block, auth_at: Value | None, auth: Authorization) -> Secur
         system_account=_system_account(block),
         callout=auth.callout,
         allowed_algorithms=allowed_algorithms(block),
+        requires_login=auth_at is not None and not (alone or auth.users or auth.token),
     )
 
 
@@ -208,7 +211,7 @@ def _system_account(block: Block) -> str:
     if value is None:
         return SYSTEM
     if isinstance(value.content, str):
-        return value.content
+        return value.content or SYSTEM
     block.note(value, "system account name must be a string")
     return SYSTEM
 
@@ -296,7 +299,7 @@ def _limits(block: Block) -> Limits:
         max_control_line=_bounded(block, "max_control_line") or MAX_CONTROL_LINE,
         max_connect_line=_connect_line(block),
         max_pending=block.integer("max_pending") or MAX_PENDING,
-        max_connections=block.integer("max_connections", "max_conn") or _DEFAULTS.max_connections,
+        max_connections=block.integer("max_connections", "max_conn", default=_DEFAULTS.max_connections) or _NO_CLIENTS,
         max_subscriptions=block.integer("max_subscriptions", "max_subs"),
         max_subject_tokens=_tokens(block),
         max_closed_clients=block.integer("max_closed_clients") or _DEFAULTS.max_closed_clients,
@@ -359,4 +362,4 @@ def _lame_duck_grace_period(block: Block) -> Nanos:
     period = _duration_text(block, "lame_duck_grace_period", _DEFAULTS.lame_duck_grace_period)
     if period < 0:
         block.notes.add(location, "invalid lame_duck_grace_period, needs to be positive")
-    return period
+    return period or _DEFAULTS.lame_duck_grace_period

@@ -63,4 +63,4 @@ def note_unsupported(block: Block) -> None:
         block.notes.lack(location, "prof_port")
     for name in _WITHOUT_EFFECT:
         block.integer(name)
-    block.flag("disable_sublist_cache")
+    block.flag("disable_sublist_cache", "no_sublist_cache")

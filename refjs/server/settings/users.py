@@ -39,7 +39,6 @@ def _user(value: Value, notes: Notes) -> UserConfig:
     anywhere = block.first_location()
     name, password = block.text("user", "username"), block.text("pass", "password")
     key_at = block.location_of("nkey")
-    has_key = block.has("nkey")
     nkey = block.text("nkey")
     rights = block.take("permissions", "permission", "authorization")
     user = UserConfig(
@@ -55,7 +54,7 @@ def _user(value: Value, notes: Notes) -> UserConfig:
     block.finish()
     if not well_typed:
         return user
-    if has_key and not is_public(nkey, Role.USER):
+    if nkey and not is_public(nkey, Role.USER):
         notes.add(key_at, "Not a valid public nkey for a user")
     elif nkey and (name or password):
         notes.add(anywhere, "Nkey users do not take usernames or passwords")

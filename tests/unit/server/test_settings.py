@@ -49,6 +49,7 @@ from refjs.server.reload import with_known_records
 from refjs.server.settings.check import check
 from refjs.server.settings.top import read_config
 from refjs.testing.identities import operator_key, operator_token
+from refjs.testing.inprocess import InProcessServer
 from refjs.types.units import MINUTE, SECOND
 from tests.support.conf_blocks import BLOCKS
 
@@ -482,3 +483,68 @@ def test_what_is_read_again_is_made_of_the_records_in_force(tmp_path: Path) -> N
     assert found == new
     assert found.security.accounts[0] is old.security.accounts[0]
     assert found.security.accounts[1].users[0] is old.security.accounts[1].users[0]
+
+
+@pytest.mark.req("CFG-TOP-014")
+@pytest.mark.parametrize(
+    ("frame", "setting"),
+    [
+        ("{}", 'lame_duck_grace_period: "0s"'),
+        ("authorization {{ user: u, {} }}", "timeout: 0"),
+        ("authorization {{ user: u, {} }}, tls {{ timeout: 5 }}", "timeout: 0"),
+        ("tls {{ {} }}", 'timeout: "0s"'),
+        ("cluster {{ authorization {{ user: u, {} }} }}", "timeout: 0"),
+        ("leafnodes {{ authorization {{ user: u, {} }} }}", "timeout: 0"),
+        ("leafnodes {{ {} }}", 'reconnect: "0s"'),
+        ('leafnodes {{ remotes: [{{ url: "nats://h", {} }}] }}', 'first_info_timeout: "0s"'),
+        ("websocket {{ {} }}", "handshake_timeout: 0"),
+        ("jetstream {{ {} }}", 'sync_interval: "0s"'),
+        ("jetstream {{ {} }}", 'sync_interval: "-1s"'),
+        ("resolver {{ type: full, dir: d, {} }}", 'interval: "-1s"'),
+    ],
+)
+def test_if_a_duration_is_not_positive_then_the_default_applies(tmp_path: Path, frame: str, setting: str) -> None:
+    """A timeout of 0 does not expire at once, and a negative interval does not repeat without a pause."""
+    path = tmp_path / "a.conf"
+    assert read(path, "port: 1\n" + frame.format(setting)) == read(path, "port: 1\n" + frame.format(""))
+
+
+@pytest.mark.req("CFG-TOP-003")
+@pytest.mark.parametrize(
+    "text",
+    [
+        "authorization { timeout: 61 }",
+        "leafnodes { authorization { timeout: 61 } }",
+        "accounts { A { msg_trace { sampling: 5 } } }",
+    ],
+)
+def test_if_nats_server_only_warns_then_the_file_is_accepted(tmp_path: Path, text: str) -> None:
+    """A warning does not prevent the start."""
+    assert read(tmp_path / "a.conf", text).config_warnings
+
+
+def test_if_max_closed_clients_is_negative_then_the_server_starts(tmp_path: Path) -> None:
+    """A negative number keeps no closed connections."""
+    with InProcessServer(read(tmp_path / "a.conf", 'listen: "127.0.0.1:-1", max_closed_clients: -1')) as server:
+        assert server.port
+
+
+@pytest.mark.req("CFG-LEAF-001")
+def test_if_a_remote_omits_dial_timeout_then_the_block_sets_it(tmp_path: Path) -> None:
+    """A remote's own ``dial_timeout`` overrides the block's."""
+    text = 'leafnodes { dial_timeout: "5s", remotes: [{url: "nats://a"}, {url: "nats://b", dial_timeout: "7s"}] }'
+    config = read(tmp_path / "a.conf", text).leafnodes
+    assert config is not None
+    assert [remote.dial_timeout for remote in config.remotes] == [5 * SECOND, 7 * SECOND]
+
+
+@pytest.mark.req("CFG-LEAF-001")
+def test_if_a_credentials_path_has_a_tilde_or_variable_then_it_is_expanded(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A path such as ``~/.nkeys/user.creds`` names a file in the home directory."""
+    monkeypatch.setenv("HOME", "/home/a")
+    monkeypatch.setenv("SITE", "east")
+    config = read(tmp_path / "a.conf", 'leafnodes { remotes: [{url: "nats://a", creds: "~/$SITE.creds"}] }').leafnodes
+    assert config is not None
+    assert config.remotes[0].credentials == "/home/a/east.creds"
