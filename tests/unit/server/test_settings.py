@@ -543,8 +543,8 @@ def test_if_a_credentials_path_has_a_tilde_or_variable_then_it_is_expanded(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A path such as ``~/.nkeys/user.creds`` names a file in the home directory."""
-    monkeypatch.setenv("HOME", "/home/a")
+    monkeypatch.setenv("HOME", str(tmp_path))
     monkeypatch.setenv("SITE", "east")
     config = read(tmp_path / "a.conf", 'leafnodes { remotes: [{url: "nats://a", creds: "~/$SITE.creds"}] }').leafnodes
     assert config is not None
-    assert config.remotes[0].credentials == "/home/a/east.creds"
+    assert config.remotes[0].credentials == str(tmp_path / "east.creds")
