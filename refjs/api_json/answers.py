@@ -299,12 +299,13 @@ def state_json(state: StreamState) -> str:
     """Encode a stream's state as JSON, omitting ``num_subjects`` and ``num_deleted`` if they are zero (STR-INF-002)."""
     subjects = f',"subjects":{{{state.subjects}}}' if state.subjects else ""
     deleted = f',"deleted":[{state.deleted}]' if state.deleted else ""
+    lost = f',"lost":{{{state.lost}}}' if state.lost else ""
     return (
         f'{{"messages":{state.messages},"bytes":{state.bytes}'
         f',"first_seq":{state.first_seq},"first_ts":"{format_time(state.first_ts)}"'
         f',"last_seq":{state.last_seq},"last_ts":"{format_time(state.last_ts)}"'
         f"{_count('num_subjects', state.num_subjects)}{subjects}{_count('num_deleted', state.num_deleted)}{deleted}"
-        f',"consumer_count":{state.consumer_count}}}'
+        f'{lost},"consumer_count":{state.consumer_count}}}'
     )
 
 

@@ -25,6 +25,7 @@ from refjs.cluster.messages import (
     LeaderReply,
     PeerInterest,
     PeerMessage,
+    ReplicaNote,
     ServerStatus,
 )
 from refjs.engine.router import RouteTo, TracedHop
@@ -49,6 +50,7 @@ _MEMBERS_FINAL: Final = 10
 _ABANDONED: Final = 11
 _HANDOVER: Final = 12
 _ACCOUNT_NOTE: Final = 13
+_REPLICA_NOTE: Final = 14  # requires ``Capability.REPLICA_NOTES``
 _ROUTE_WITH_CLIENT: Final = 19  # requires ``Capability.API_CLIENT``
 # The following forms require ``Capability.MESSAGE_ORIGIN``.
 _ROUTE_FROM_LEAF: Final = 20
@@ -121,7 +123,7 @@ def encode(message: PeerMessage, last_target: LastTarget | None = None) -> bytes
             _write_of_servers(out, message)
         case HandoverNotice():
             _write_handover(out, message)
-        case AccountNote():
+        case AccountNote() | ReplicaNote():
             _write_note(out, message)
         case _:
             assert_never(message)
@@ -183,9 +185,11 @@ def _write_of_servers(
             assert_never(message)
 
 
-def _write_note(out: Writer, note: AccountNote) -> None:
-    out.u64(_ACCOUNT_NOTE)
+def _write_note(out: Writer, note: AccountNote | ReplicaNote) -> None:
+    out.u64(_ACCOUNT_NOTE if isinstance(note, AccountNote) else _REPLICA_NOTE)
     out.text(note.sender)
+    if isinstance(note, ReplicaNote):
+        out.text(note.group)
     out.u64(note.topic)
     out.blob(note.body)
 
@@ -226,7 +230,9 @@ def parties(message: PeerMessage) -> tuple[str, str]:
             return "" if message.traced is None else message.traced.sender, message.peer
         case GroupMessage():
             return message.message.source, message.message.target
-        case InterestUpdate() | InterestHeartbeat() | InterestRequest() | InterestSnapshot() | AccountNote():
+        case InterestUpdate() | InterestHeartbeat() | InterestRequest() | InterestSnapshot():
+            return message.sender, ""
+        case AccountNote() | ReplicaNote():
             return message.sender, ""
         case ServerStatus() | LeaderQuery() | LeaderReply() | GroupMembersFinal() | GroupAbandoned() | HandoverNotice():
             return message.sender, ""
@@ -283,6 +289,8 @@ def _read_of_interest(tag: int, reader: Reader) -> PeerMessage:
 def _read_of_servers(tag: int, reader: Reader) -> PeerMessage:
     if tag == _ACCOUNT_NOTE:
         return AccountNote(ServerId(reader.text()), reader.u64(), reader.blob())
+    if tag == _REPLICA_NOTE:
+        return ReplicaNote(ServerId(reader.text()), reader.text(), reader.u64(), reader.blob())
     if tag not in (_STATUS, _LEADER_QUERY, _LEADER_REPLY, _MEMBERS_FINAL, _ABANDONED):
         raise CorruptData(f"unknown cluster message tag {tag}")
     sender = ServerId(reader.text())

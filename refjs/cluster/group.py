@@ -13,15 +13,18 @@ from refjs.cluster.catch_up import CatchUp
 from refjs.cluster.group_bodies import GroupBodies
 from refjs.cluster.membership_change import CAUGHT_UP, MembershipProgress
 from refjs.cluster.replica_health import ReplicaHealth
+from refjs.cluster.replica_work import ReplicaWork
 from refjs.engine.timers import Timer
-from refjs.raft.durable_state import NOBODY
+from refjs.raft.durable_state import NO_PAST, NOBODY
 from refjs.raft.messages import AppendAccepted, Entry, EntryKind, Message, Peers, Snapshot
 from refjs.raft.node import Raft
 from refjs.replica.entries import GroupEntry
 from refjs.replica.locations import has_messages
+from refjs.replica.replica import Replica
+from refjs.storage.disk import DiskError
 from refjs.storage.log import Codec, Log
 from refjs.types.message import StoredMessage
-from refjs.types.units import Nanos, ServerId
+from refjs.types.units import Nanos, Seq, ServerId
 
 E = TypeVar("E")
 
@@ -65,9 +68,10 @@ class Group:
         "touched",
         "wanted",
         "was_leading",
+        "work",
     )
 
-    def __init__(self, name: str, raft: Raft, all_touched: list[Group]) -> None:  # noqa: PLR0915 - one per attribute
+    def __init__(self, name: str, raft: Raft, all_touched: list[Group]) -> None:  # noqa: PLR0915 - one per attribute  # noqa: PLR0915 - one per attribute
         self.name = name
         self.raft = raft
         self.catch_up = CatchUp(raft.state)
@@ -110,7 +114,14 @@ class Group:
         """Whether the server has logged damage to this replica but has not yet logged its repair."""
         self.was_leading = False
         """Whether this server could act as leader when the group was last processed."""
+        self.work = ReplicaWork()
         self._all_touched = all_touched
+
+    @property
+    def bodies(self) -> GroupBodies:
+        """The body store of a stream's group."""
+        assert self.body_store is not None, "the meta group has no body store"
+        return self.body_store
 
     @property
     def health(self) -> ReplicaHealth:
@@ -126,7 +137,7 @@ class Group:
         """Return whether this replica still has disk space to reclaim, from removed messages or by compression."""
         body_store = self.body_store
         is_busy = body_store is not None and (body_store.gives_back or body_store.is_busy)
-        return is_busy and self.health <= ReplicaHealth.FENCED
+        return is_busy and self.health <= ReplicaHealth.FENCED and self.work.download is None
 
     def lose(self, damage: ReplicaHealth) -> bool:
         """Mark the replica's state as ``INCOMPLETE`` or ``BROKEN``. Return whether the state was intact before."""
@@ -139,6 +150,11 @@ class Group:
         if not self.touched:
             self.touched = True
             self._all_touched.append(self)
+
+    def look_at_work(self) -> None:
+        """Schedule the group for processing, because a snapshot transfer or a repair may be able to continue."""
+        self.work.is_due = True
+        self.touch()
 
     def touch_if_changed(self) -> None:
         """Schedule the group for processing, unless the last event left nothing to send, fsync or apply.
@@ -173,13 +189,32 @@ class Group:
         snapshot, self.snapshot = self.snapshot, None
         if snapshot is None:
             return None
-        self.state_health = ReplicaHealth.WHOLE
+        self.state_health, self.erased = ReplicaHealth.WHOLE, []
         return snapshot.data
+
+    def write_checkpoint(self, replica: Replica, past_max: int) -> bytes:
+        """Replace the applied entries of a stream's log with an index snapshot, and return that snapshot.
+
+        Up to ``past_max`` bytes of the replaced entries stay on disk for lagging followers.
+        """
+        raft, bodies = self.raft, self.bodies
+        # A log that starts with a full snapshot would keep a second copy of every message.
+        past_max = NO_PAST if bodies.is_unused and self.has_others() else past_max
+        state = bodies.save(replica, raft.state.applied)
+        raft.compact(raft.state.applied, state, past_max, again=True)
+        if raft.halted:
+            raise DiskError(raft.halted)
+        bodies.compacted()
+        return state
+
+    def snapshot_index(self) -> int:
+        """Return the index of the last entry that the snapshot covers, or 0 if there is no snapshot."""
+        snapshot = self.raft.state.snapshot
+        return 0 if snapshot is None else snapshot.index
 
     def entries(self) -> int:
         """Return the number of entries applied since the last snapshot."""
-        snapshot = self.raft.state.snapshot
-        return self.raft.state.applied - (snapshot.index if snapshot is not None else 0)
+        return self.raft.state.applied - self.snapshot_index()
 
     def is_leaderless(self) -> bool:
         """Return whether the group has lost its quorum and has no leader.
@@ -217,6 +252,10 @@ class Group:
         """Return whether the group has other voters, which also store the committed entries."""
         peers = self.raft.peers
         return len(peers) != 1 or peers[0] != self.raft.me
+
+    def others(self) -> list[ServerId]:
+        """Return the other members of the group, including the learners."""
+        return [each for each in self.raft.members.everybody() if each != self.raft.me]
 
     def comes_from(self, server: ServerId, members: Peers) -> bool:
         """Return whether a stream is moving away from ``server`` and all its old servers have left the cluster.
@@ -263,6 +302,9 @@ class GroupLog(Log[E], Generic[E]):
         self._codec = codec
         self._own: dict[int, tuple[bytes, E]] = {}
         """The entries that this server proposed, cached by index so that they need not be decoded."""
+        self._journal = None if group.body_store is None else group.body_store.journal
+        self._terms: list[tuple[int, int]] = []
+        """The first index and the term of each run of entries that is being applied, last run first."""
 
     def propose(self, entry: E) -> int:
         if self._group.state_health is ReplicaHealth.BROKEN:
@@ -280,6 +322,7 @@ class GroupLog(Log[E], Generic[E]):
         if group.committed:
             entries, group.committed = group.committed, []
             group.applying = entries[0].index
+            self._terms = _terms_of(entries)
             if group.state_health is not ReplicaHealth.BROKEN:
                 committed = [(entry.index, self._decoded(entry)) for entry in entries]
         if self._own and not group.raft.leads():
@@ -293,8 +336,15 @@ class GroupLog(Log[E], Generic[E]):
             self._locate(entry, decoded)
         return decoded
 
+    def note_applied(self, index: int, before: Seq, after: Seq) -> None:
+        terms = self._terms
+        while len(terms) > 1 and terms[-2][0] <= index:
+            terms.pop()
+        if self._journal is not None:
+            self._journal.note(index, terms[-1][1], before, after)
+
     def limits_rows(self) -> bool:
-        return self._group.has_others()
+        return True
 
     def take_snapshot(self) -> bytes | None:
         return self._group.take_snapshot()
@@ -311,3 +361,11 @@ class GroupLog(Log[E], Generic[E]):
         if not group.raft.leads() or group.committed or group.snapshot is not None:
             return False
         return group.state_health is not ReplicaHealth.BROKEN
+
+
+def _terms_of(entries: list[Entry]) -> list[tuple[int, int]]:
+    """Return the first index and the term of each run of entries with the same term, last run first."""
+    if entries[0].term == entries[-1].term:
+        return [(entries[0].index, entries[0].term)]
+    firsts = {entry.term: entry.index for entry in reversed(entries)}
+    return [(index, term) for term, index in firsts.items()]

@@ -12,25 +12,32 @@ the log and the body store are rewritten.
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final, final
 
 from refjs.raft.durable_state import DiskStore
-from refjs.raft.encoding import data_offset, decode_snapshot, encode_snapshot
+from refjs.raft.encoding import data_offset, decode_entry, decode_snapshot, encode_snapshot
 from refjs.raft.messages import Entry, Snapshot
-from refjs.replica.entries import GroupEntry
-from refjs.replica.locations import set_locations
+from refjs.replica.entries import GroupCodec, GroupEntry
+from refjs.replica.erasure import condemn, erase_strays
+from refjs.replica.locations import count_messages, set_locations
 from refjs.replica.replica import Replica
-from refjs.replica.stream_bodies import StreamBodies
-from refjs.storage.body_store import BodyStore
+from refjs.replica.sequence_journal import Applied, SequenceJournal
+from refjs.replica.stream_bodies import StreamBodies, survivor_of
+from refjs.storage.body_store import BodyStore, LostBodyError, Survivor
 from refjs.storage.cipher import Cipher, Keyring
 from refjs.storage.codec import Reader, Writer
 from refjs.storage.disk import Disk, DiskError
 from refjs.storage.encrypted_log import EncryptedFile
-from refjs.storage.log_segments import ENTRY_MAX, IN_ENTRY
+from refjs.storage.log_segments import ENTRY_MAX, entry_location, offset_in_file
 from refjs.storage.segments import Segments
 from refjs.storage.write_ahead_log import Wal
 from refjs.stream import compaction, paging
+from refjs.stream.copied import Copied
+from refjs.stream.entries import Publish
+from refjs.stream.store import MessageStore
 from refjs.types.config import Compression
+from refjs.types.message import StoredMessage
 from refjs.types.profile import DEFAULT, Profile
 from refjs.types.units import Seq
 
@@ -39,8 +46,8 @@ _INDEX_MARK: Final = b"\xff" * 10
 
 A full snapshot can never start with ten 0xFF bytes, because they would decode to an integer that is too large.
 """
-_VERSION: Final = 2
-"""The format version of an index snapshot. Version 2 can refer to old Raft log files as segments."""
+_VERSION: Final = 3
+"""The format version of an index snapshot. Version 2 has Raft log files as segments, and version 3 has strays."""
 CHECKPOINTS: Final = "checkpoint."
 """The prefix of the files in the body store's directory that hold a large index snapshot."""
 _APART_MIN: Final = 32 << 10
@@ -49,6 +56,8 @@ _APART_MIN: Final = 32 << 10
 A snapshot inside the log file would occupy disk space until the segment made from that file is deleted.
 """
 _GATHERED_MAX: Final = 1 << 20
+_DOWNLOADED_MAX: Final = 8 << 20
+"""The size in bytes at which a segment with the messages of a snapshot is completed."""
 _PAGES: Final = 8
 _MOVED: Final = 256
 """The number of index pages to write, and of messages to move, in one step of preparing a snapshot."""
@@ -67,6 +76,15 @@ A stream that constantly adds and removes messages always has some unused space.
 def is_index(state: bytes) -> bool:
     """Return whether ``state`` is an index snapshot produced by ``GroupBodies.save``."""
     return state.startswith(_INDEX_MARK)
+
+
+def _split(state: bytes) -> tuple[bytes, Reader]:
+    """Return the replica's checkpoint in an index snapshot, and a reader for the usage counts of its segments."""
+    reader = Reader(state, len(_INDEX_MARK))
+    version = reader.u64()
+    if not 1 <= version <= _VERSION:  # no file has been modified yet
+        raise DiskError(f"the log of a stream begins with a state of version {version}, known: {_VERSION}")
+    return reader.blob(), reader
 
 
 def revision_of(state: bytes) -> int:
@@ -108,13 +126,25 @@ class GroupBodies(BodyStore):
         """The stream sequence at which to resume moving messages out of a sparse segment, or 0 if none is left."""
         self._disk = disk
         self.segments = Segments(disk, directory, cipher)
-        self._body_store = StreamBodies(self.segments)
+        self.stream_bodies = StreamBodies(self.segments)
+        self.journal = SequenceJournal(disk, f"{directory.rpartition('/')[0]}/seqs")
+        self.downloaded = b""
+        """The snapshot that ``save_download`` has just written, whose segments need no verification."""
+
+    @property
+    def needs_labels(self) -> bool:
+        return not self.is_shared
 
     # -- snapshots ----------------------------------------------------------------------------------------------
 
     def clear(self) -> None:
         """Reset the body store to an empty state."""
         self.segments.resume(None, beside_log=True)
+        self._forget_plans()
+
+    def _forget_plans(self) -> None:
+        self._parts = self._sparse = self._emptied_to = 0
+        self._to_empty = []
 
     def restore(self, state: bytes, profile: Profile) -> Replica:
         """Restore a replica from ``state``, which is an index snapshot from ``save`` or a full snapshot."""
@@ -122,14 +152,40 @@ class GroupBodies(BodyStore):
             self.clear()
             self.is_unused = True
             return Replica.restore(state, profile, self)
-        reader = Reader(state[len(_INDEX_MARK) :])
-        version = reader.u64()
-        if not 1 <= version <= _VERSION:  # no file has been modified yet
-            raise DiskError(f"the log of a stream begins with a state of version {version}, known: {_VERSION}")
-        index = reader.blob()
+        index, usage = _split(state)
         # Open the segment files before loading the index, because loading a damaged index writes to the segments.
-        self.segments.resume(reader, beside_log=True)
-        return Replica.from_index(index, profile, self)
+        self.segments.resume(usage, beside_log=True)
+        self._forget_plans()
+        replica = Replica.from_index(index, profile, self)
+        self.segments.logs.id_seqs = replica.stream.id_seqs()
+        return replica
+
+    def finish_erasure(self, store: MessageStore) -> None:
+        """Overwrite the stray records if the last snapshot asks for that, and delete all files that may copy them."""
+        if not self.segments.usage.is_erasing:
+            return
+        self._former_checkpoint = ""
+        self._remove_checkpoints()
+        if self._log is not None:
+            self._log.remove_damaged_copy()
+        erase_strays(store, self.stream_bodies)
+
+    def copy_store(self, state: bytes, profile: Profile) -> MessageStore:
+        """Return a second store with the messages of ``state``, the latest snapshot. Only one of them may change."""
+        return Replica.from_index(_split(state)[0], profile, self).stream.store
+
+    def return_to(self, state: bytes) -> None:
+        """Undo all changes since ``state``, the latest snapshot. Without a snapshot, only release what was added."""
+        if state:
+            self.segments.resume(_split(state)[1], beside_log=True)
+        else:
+            self.release_all()
+
+    def limit_segment(self) -> None:
+        """Complete the current segment if a download has filled it. The fsync keeps the final one short."""
+        if self.segments.size >= _DOWNLOADED_MAX:
+            self.segments.split()
+            self._disk.sync_now()
 
     def prepare(self, replica: Replica) -> bool:
         """Do one incremental step of preparing a snapshot. Return whether more steps should run before ``save``."""
@@ -155,17 +211,32 @@ class GroupBodies(BodyStore):
         sparse = self._sparse if self._parts else self.segments.usage.sparse()
         if sparse and (self._emptied_to or not self._parts):
             compaction.empty_segment(replica.stream.store, sparse, self._emptied_to)
+        state = self._save(replica.stream.store, replica.index, applied)
+        self.segments.logs.id_seqs = replica.stream.id_seqs()
+        return state
+
+    def save_download(self, store: MessageStore, encode: Callable[[], bytes], applied: int) -> bytes:
+        """Do the same as ``save`` for a snapshot from the leader. ``encode`` returns its checkpoint."""
+        self._begin()
+        self.prepare_erasure(store, [])
+        self.downloaded = self._save(store, encode, applied)
+        return self.downloaded
+
+    def _save(self, store: MessageStore, encode: Callable[[], bytes], applied: int) -> bytes:
+        segments, writer = self.segments, Writer()
         self._parts = self._sparse = self._emptied_to = 0
-        index = replica.index()
-        self._completed = self.segments.logs.complete(applied, self.segments.usage)
-        number = self.segments.number
-        self.segments.roll(b"", beside_log=True)
+        paging.save_all(store)
+        self._completed = segments.logs.complete(applied, segments.usage)
+        number = segments.names.serial(segments.number)
+        segments.roll(b"", beside_log=True)
+        writer.u64(_VERSION)
+        writer.blob(encode())  # This writes the second copies of the index pages into the new segment.
+        segments.write_usage(writer)
+        if self.is_shared:
+            self.journal.discard()
+        self.flush_journal()
         self._disk.sync_now()
         self.is_unused = False
-        writer = Writer()
-        writer.u64(_VERSION)
-        writer.blob(index)
-        self.segments.usage.write(writer)
         state = _INDEX_MARK + writer.done()
         if self._log is not None:
             self._former_checkpoint = self._log.checkpoint_file
@@ -175,17 +246,44 @@ class GroupBodies(BodyStore):
     def compacted(self) -> None:
         """Finish ``save`` after the snapshot has replaced the Raft log file."""
         self.segments.trim(self._completed)
+        self._remove_checkpoints()
+        self._prune_journal()
+
+    def _remove_checkpoints(self) -> None:
         # The former checkpoint is kept, so that the former log file can still repair the new one.
         needed = (self._former_checkpoint, "" if self._log is None else self._log.checkpoint_file)
         for name in self._disk.list(self._checkpoints):
             if name not in needed:
                 self._disk.remove(name)
 
+    def _prune_journal(self) -> None:
+        """Keep the journal of the current log file, and those that a single replica needs to rebuild its index."""
+        log, usage = self._log, self.segments.usage
+        if log is not None:
+            salts = {log.salt} | {usage.log_layout(number)[1] for number, _ in usage.in_use() if not self.is_shared}
+            self.journal.prune(lambda first_index: log.salt_for(first_index) in salts)
+
+    def flush_journal(self) -> None:
+        """Write the sequence journal of the current log file."""
+        if self._log is not None:
+            self.journal.flush(self._log.first_index)
+
+    def read_journal(self) -> dict[int, Applied]:
+        """Return what the sequence journal says about the entries since the snapshot."""
+        self.flush_journal()
+        first = 0 if self._log is None else self._log.first_index
+        return {
+            index: fact
+            for each in self.journal.first_indexes()
+            if each >= first
+            for index, fact in self.journal.read(each).items()
+        }
+
     def compress(self, replica: Replica) -> None:
         """Do one step of compressing the completed segments, if the stream is configured for compression."""
         is_wanted = replica.stream.config.compression is Compression.S2
         if is_wanted:
-            self._body_store.compress()
+            self.stream_bodies.compress()
         self.is_busy = (is_wanted and self.segments.has_uncompressed()) or (self.is_unused and self._parts > 0)
 
     def has_waste(self) -> bool:
@@ -213,7 +311,7 @@ class GroupBodies(BodyStore):
 
         The caller must ensure that recovery will never need an earlier snapshot.
         """
-        self.segments.remove_copies()
+        self.segments.remove_unused()
         self.segments.usage.put_up_with_waste()
         self.gives_back = bool(self._to_empty)
 
@@ -225,23 +323,38 @@ class GroupBodies(BodyStore):
         """Read all live data and return a description of any damage, or an empty string."""
         return self.segments.check()
 
-    def move_neighbours(self, replica: Replica, locations: list[int]) -> None:
-        """Move the other messages out of the log entries that ``erase`` will overwrite.
+    def prepare_erasure(self, store: MessageStore, erased: list[StoredMessage]) -> None:
+        """Mark the records of ``erased`` as stray, and move all other messages out of the stray log entries.
 
-        The caller must then write a snapshot with ``save`` before it calls ``erase``.
+        The caller must then write a snapshot with ``save``, and call ``finish_erasure``.
         """
-        store, origins = replica.stream.store, [self._body_store.origin_of(each) for each in locations]
-        entries = {each - each % ENTRY_MAX for each in locations + origins if each & IN_ENTRY}
-        if entries:
-            paging.spill_to_disk(store)
-        for start in sorted(entries):
-            compaction.empty_range(store, start, start + ENTRY_MAX)
+        self._begin()
+        usage = self.segments.usage
+        for message in erased:
+            condemn(self.stream_bodies, message)
+        usage.is_erasing = True
+        paging.spill_to_disk(store)
+        for number, first, last in usage.strays():
+            if usage.log_layout(number)[0]:
+                self._empty_entries(store, number, first, last)
+        compaction.merge_small_segments(store, usage)
 
-    def erase(self, locations: list[int]) -> None:
-        """Overwrite the bodies at ``locations``, and immediately delete all segments without live data."""
-        for location in locations:
-            self._body_store.erase(location)
-        self.segments.remove_copies()
+    def _empty_entries(self, store: MessageStore, number: int, first: int, last: int) -> None:
+        """Empty each log entry in a range of offsets that holds both stored messages and others."""
+        assert store.pages is not None
+        begin, entries = self.segments.usage.log_layout(number)[0], dict[int, list[Seq]]()
+        for seq, location, _ in store.pages.rows_in(number):
+            if first <= offset_in_file(location, begin) <= last:
+                entries.setdefault(location - location % ENTRY_MAX, []).append(seq)
+        for location, seqs in entries.items():
+            try:
+                entry = GroupCodec().decode(decode_entry(self.segments.logs.entry(location, self.segments.usage)).data)
+                has_stray = count_messages(entry) > len(seqs)
+            except LostBodyError:
+                has_stray = True
+            for seq in seqs if has_stray else ():
+                if not compaction.move_body(store, seq):  # The record is damaged, but may still show the message.
+                    compaction.replace_body(store, seq, None)
 
     # -- messages -----------------------------------------------------------------------------------------------
 
@@ -254,40 +367,71 @@ class GroupBodies(BodyStore):
 
         If ``shares`` is false, the messages of an entry with several messages are still copied to separate records.
         """
+        self.is_shared = shares
         # A log file that starts with a full snapshot holds a copy of each message, so it must not be kept.
         if self._log is not None and not self.is_unused:
             self._begin()
             location = self.segments.logs.locate(self._log, committed.index, self.segments.usage)
             set_locations(entry, location, data_offset(committed), shares=shares)
 
-    def copy(self, location: int) -> int:
-        body, origin = self._body_store.read_with_origin(location)
-        return self.put(body, origin)
+    def copy(self, location: int, label: bytes = b"") -> int:
+        body, origin = self.stream_bodies.read_with_origin(location)
+        return self.put(body, origin, label)
 
-    def put(self, data: bytes, origin: int = 0) -> int:
+    def add_stray(self, location: int) -> None:
+        self.stream_bodies.add_stray(location)
+
+    def read_combined(self, location: int, other: int) -> bytes:
+        return self.stream_bodies.read_combined(location, other)
+
+    def find_survivors(self, lowest: int, highest: int, is_wanted: Callable[[Seq], bool]) -> dict[Seq, Survivor]:
+        found: dict[Seq, Survivor] = {}
+        for number in self.stream_bodies.segments_between(lowest, highest):
+            is_log = self.segments.usage.log_layout(number)[0] > 0
+            survivors = self._survivors_in_log(number) if is_log else self.stream_bodies.survivors_in(number)
+            found |= {seq: each for seq, each in survivors.items() if is_wanted(seq)}
+        return found
+
+    def _survivors_in_log(self, number: int) -> dict[Seq, Survivor]:
+        """Return the messages of an earlier log file that have an entry of their own and are in the journal."""
+        (begin, salt), log, found = self.segments.usage.log_layout(number), self._log, dict[Seq, Survivor]()
+        firsts = [each for each in self.journal.first_indexes() if log is not None and log.salt_for(each) == salt]
+        facts, codec = self.journal.read(firsts[0]) if firsts else {}, GroupCodec()
+        for record, index, data in self.segments.records(number):
+            fact = facts.get(index)
+            if fact is not None and fact.after > fact.before:
+                committed = decode_entry(data)
+                entry = codec.decode(committed.data)
+                set_locations(entry, entry_location(record, begin), data_offset(committed), shares=False)
+                message = entry.message if isinstance(entry, Copied) else entry
+                if isinstance(message, Publish) and message.location > 0:
+                    found[fact.after] = survivor_of(message, message.location)
+        return found
+
+    def put(self, data: bytes, origin: int = 0, label: bytes = b"") -> int:
         self._begin()
-        location = self._body_store.put(data, origin)
+        location = self.stream_bodies.put(data, origin, label)
         if self.segments.gathered > _GATHERED_MAX:
             self.segments.flush()
         return location
 
     def put_all(self, pieces: list[bytes]) -> list[int]:
         self._begin()
-        locations = self._body_store.put_all(pieces)
+        locations = self.stream_bodies.put_all(pieces)
         self.segments.flush()
         return locations
 
     def read(self, location: int) -> bytes:
-        return self._body_store.read(location)
+        return self.stream_bodies.read(location)
 
     def claim(self, location: int, size: int) -> None:
-        self._body_store.claim(location, size)
+        self.stream_bodies.claim(location, size)
 
     def release(self, location: int, size: int) -> None:
-        self._body_store.release(location, size)
+        self.stream_bodies.release(location, size)
 
     def release_all(self) -> None:
-        self._body_store.release_all()
+        self.stream_bodies.release_all()
 
 
 def log_of(disk: Disk, group: str, keys: Keyring) -> EncryptedFile:

@@ -1,22 +1,29 @@
 """Applying a group's committed entries, and compacting the group's log once it is long.
 
 If a standalone server's disk loses messages, the server continues without them. A replica must not continue without
-lost messages, because the loss would then spread to the other replicas. The policy in ``recovery.damaged_replicas``
-restores a replica's lost messages from another replica.
+lost messages, because the loss would then spread to the other replicas. The policies in ``cluster.recovery`` restore a
+replica's lost messages from the other replicas.
 """
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import final
 
+from refjs.cluster import snapshot_download
 from refjs.cluster.group import Group
 from refjs.cluster.group_bodies import GroupBodies
 from refjs.cluster.logs import META, ClusterLogs
+from refjs.cluster.messages import ReplicaNote
+from refjs.cluster.recovery import damaged_logs, message_repair
+from refjs.cluster.recovery.salvage import salvage_broken
 from refjs.cluster.replica_health import ReplicaHealth
+from refjs.cluster.replica_work import Topic
 from refjs.jetstream.api.jetstream import JetStream
+from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.raft.durable_state import NO_PAST
-from refjs.replica.replica import Replica
 from refjs.storage.body_store import LostBodyError
+from refjs.storage.codec import CorruptData
 from refjs.types.message import LostMessage
 
 
@@ -37,15 +44,13 @@ class GroupCompaction:
         This method returns immediately if the group has nothing to apply or compact, which is the common case.
         """
         leads = group.raft.leads() and group.state_health is not ReplicaHealth.BROKEN
-        has_work = group.has_changes or group.raft.state.snapshot_wanted or group.gives_back()
+        has_work = group.has_changes or group.raft.state.snapshot_wanted or group.work.is_due or group.gives_back()
         if not has_work and leads == group.was_leading:
             return
         group.was_leading = leads
         try:
             self._follow(group, jetstream)
         except LostBodyError as error:
-            if not group.has_others():
-                raise
             self._logs.note_damage(group, str(error), ReplicaHealth.BROKEN)
 
     def _follow(self, group: Group, jetstream: JetStream) -> None:
@@ -53,17 +58,46 @@ class GroupCompaction:
             jetstream.follow_meta()
         elif group.body_store is not None:
             self._follow_with_bodies(group, group.body_store, jetstream)
-        if group.dropped or group.health in (ReplicaHealth.BROKEN, ReplicaHealth.HALTED):
+        if group.dropped or group.raft.halted:
             return
-        if group.erased:
+        if group.erased and group.state_health is not ReplicaHealth.BROKEN:
             self._erase(group, jetstream)
-        is_wanted = group.raft.state.snapshot_wanted and group.health is not ReplicaHealth.INCOMPLETE
-        if is_wanted or group.is_long(self._entries_max):
-            self._shorten(group, jetstream, is_wanted=is_wanted)
+        if group.work.is_due:
+            self._exchange(group, jetstream)
+        # While a snapshot is being fetched or waits to be restored, the files no longer belong to the current replica.
+        is_replaced = group.work.download is not None or group.raft.state.restoring is not None
+        if is_replaced or group.health >= ReplicaHealth.BROKEN:
+            return
+        if group.raft.state.snapshot_wanted:
+            self._offer(group, jetstream)
+        if group.is_long(self._entries_max):
+            self._shorten(group, jetstream)
         if group.body_store is not None and group.body_store.has_waste():
             self._give_back(group, group.body_store, jetstream)
         if group.body_store is not None and not group.raft.halted:
             self._compress(group, group.body_store, jetstream)
+
+    def _exchange(self, group: Group, jetstream: JetStream) -> None:
+        """Handle the notes from other replicas, and continue the snapshot transfers and repairs."""
+        logs, work, host = self._logs, group.work, jetstream.host_of(group.name)
+        notes, work.notes, work.is_due, work.has_more = work.notes, [], False, False
+        if host is None:
+            return
+        for note in notes:
+            if group.raft.state.restoring is None and not group.raft.halted:
+                with suppress(CorruptData):  # The sender repeats its request, as if the note had been lost.
+                    _handle(logs, group, host, note)
+        if group.raft.state.restoring is not None or group.raft.halted:
+            return
+        if work.sources:
+            snapshot_download.drop_snapshots(group, logs.now)
+        snapshot_download.continue_download(logs, group, host)
+        if group.state_health is ReplicaHealth.BROKEN and not group.has_others():
+            work.is_due = True
+            if group.raft.leads():
+                salvage_broken(logs, group, host)
+        if group.state_health is ReplicaHealth.INCOMPLETE and work.download is None and logs.exchanges_notes(group):
+            message_repair.continue_repair(logs, group, host)
 
     def _compress(self, group: Group, body_store: GroupBodies, jetstream: JetStream) -> None:
         host = jetstream.host_of(group.name)
@@ -76,20 +110,23 @@ class GroupCompaction:
         """Apply the committed entries, and raise an error if an entry needs a message that the disk has lost.
 
         If one replica applied an entry without a message that the other replicas have, the replicas would diverge.
+        A single replica would diverge from its own past if it is replaying the entry after a restart.
         """
-        body_store.is_strict = group.has_others()
+        body_store.is_shared = group.has_others()
+        is_replay = len(group.committed) > 0 and group.committed[0].index <= group.work.replayed_to
+        body_store.is_strict = body_store.is_shared or is_replay
+        if group.work.download is not None or group.work.sources:
+            _end_transfers(group)
         try:
             jetstream.follow_group(group.name)
         finally:
             body_store.is_strict = False
 
-    def _shorten(self, group: Group, jetstream: JetStream, *, is_wanted: bool) -> None:
-        """Compact the log if compaction is worthwhile or if a follower needs a snapshot."""
+    def _shorten(self, group: Group, jetstream: JetStream) -> None:
+        """Compact the log if compaction is worthwhile."""
         size = jetstream.size_of(group.name)
-        if is_wanted or (group.is_worth_a_snapshot(size) and not self._postpones(group, jetstream)):
+        if group.is_worth_a_snapshot(size) and not self._postpones(group, jetstream):
             self._compact(group, jetstream, size)
-        if is_wanted and group.body_store is not None:
-            self._offer(group, jetstream)
 
     def _postpones(self, group: Group, jetstream: JetStream) -> bool:
         """Return whether to postpone compaction because the snapshot is still being prepared incrementally.
@@ -102,7 +139,17 @@ class GroupCompaction:
         return host.is_counting() or (group.body_store is not None and group.body_store.prepare(host.replica))
 
     def _offer(self, group: Group, jetstream: JetStream) -> None:
-        """Offer a full snapshot to followers, or mark this replica as damaged if its disk has lost a message."""
+        """Provide a snapshot for the followers that need one."""
+        host = jetstream.host_of(group.name)
+        if host is not None and self._logs.exchanges_notes(group):
+            snapshot_download.offer_snapshot(self._logs, group, host)
+        elif group.health is not ReplicaHealth.INCOMPLETE:
+            self._compact(group, jetstream, jetstream.size_of(group.name))
+            if host is not None:
+                self._offer_whole(group, jetstream)
+
+    def _offer_whole(self, group: Group, jetstream: JetStream) -> None:
+        """Offer a snapshot with all messages, which is the only kind that version 0.3.0 accepts."""
         try:
             whole = jetstream.snapshot_of(group.name)
         except LostMessage as error:
@@ -118,9 +165,8 @@ class GroupCompaction:
         if host is None or group.health > ReplicaHealth.FENCED:
             body_store.gives_back = False
         elif not body_store.empty_sparse(host.replica) and not body_store.prepare(host.replica):
-            _checkpoint(group, body_store, host.replica, NO_PAST)
-            if not group.raft.halted:
-                body_store.give_back()
+            group.write_checkpoint(host.replica, NO_PAST)
+            body_store.give_back()
 
     def _erase(self, group: Group, jetstream: JetStream) -> None:
         """Erase securely deleted messages from the body store, the log and the retained compacted entries."""
@@ -128,13 +174,12 @@ class GroupCompaction:
         host, body_store = jetstream.host_of(group.name), group.body_store
         if host is None or body_store is None:
             return
-        locations = [abs(message.location) for message in erased if message.location]
-        body_store.move_neighbours(host.replica, locations)
-        # The old checkpoint still refers to the erased messages, so it would look damaged to whatever reads it next.
-        _checkpoint(group, body_store, host.replica, NO_PAST)
-        if not group.raft.halted:
-            group.raft.state.store.forget_past()
-            body_store.erase(locations)
+        snapshot_download.drop_snapshots(group)
+        store = host.replica.stream.store
+        body_store.prepare_erasure(store, erased)
+        group.write_checkpoint(host.replica, NO_PAST)
+        body_store.finish_erasure(store)
+        self._logs.note_missing(group, host.replica)
 
     def _compact(self, group: Group, jetstream: JetStream, size: int) -> None:
         """Replace the applied log entries with a snapshot.
@@ -148,16 +193,31 @@ class GroupCompaction:
                 self._logs.meta_compacted_at = self._logs.now
                 self._logs.forget_left()
         elif host is not None and group.body_store is not None:
-            # A log that starts with a full snapshot would keep a second copy of every message.
-            is_copy = group.body_store.is_unused and group.has_others()
-            _checkpoint(group, group.body_store, host.replica, NO_PAST if is_copy else size)
-            if not group.raft.halted:
-                group.body_store.clean()
+            group.write_checkpoint(host.replica, size)
+            group.body_store.clean()
 
 
-def _checkpoint(group: Group, body_store: GroupBodies, replica: Replica, past_max: int) -> None:
-    """Replace the applied entries of a stream's log with an index snapshot."""
-    raft = group.raft
-    raft.compact(raft.state.applied, body_store.save(replica, raft.state.applied), past_max, again=True)
-    if not raft.halted:
-        body_store.compacted()
+def _end_transfers(group: Group) -> None:
+    """End the snapshot transfers that the next entries or the next snapshot would invalidate."""
+    is_broken = group.state_health is ReplicaHealth.BROKEN
+    if group.snapshot is not None:  # Restoring it resets the body store.
+        group.work.download = None
+        snapshot_download.drop_snapshots(group)
+    elif (group.committed and not is_broken) or group.raft.leads():
+        snapshot_download.abandon_download(group)
+
+
+def _handle(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNote) -> None:
+    """Pass a note to the module that owns its topic. A note of an unknown topic is ignored."""
+    if note.topic == Topic.PART_REQUEST:
+        snapshot_download.send_part(logs, group, host, note)
+    elif note.topic == Topic.PART:
+        snapshot_download.take_part(logs, group, host, note)
+    elif note.topic == Topic.BODY_REQUEST:
+        message_repair.send_bodies(logs, group, host, note)
+    elif note.topic == Topic.BODIES:
+        message_repair.take_bodies(logs, group, host, note)
+    elif note.topic == Topic.LOG_REQUEST:
+        damaged_logs.send_log(logs, group, note)
+    elif note.topic == Topic.LOG:
+        damaged_logs.take_log(logs, group, host, note)

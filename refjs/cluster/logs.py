@@ -13,28 +13,32 @@ from typing import Final, final
 
 from refjs.cluster.group import Group, GroupLog
 from refjs.cluster.group_bodies import bodies_of, log_of, revision_of
-from refjs.cluster.messages import GroupMessage
+from refjs.cluster.messages import GroupMessage, ReplicaNote
 from refjs.cluster.options import ClusterOptions
 from refjs.cluster.placement import Candidate, choose, zone_of
 from refjs.cluster.replica_health import ReplicaHealth
+from refjs.cluster.replica_work import IN_PARTS, Topic
 from refjs.cluster.roster import Roster
 from refjs.engine.logs import Logs, fault_of
 from refjs.engine.timers import Timers
 from refjs.errors.table import ApiError
 from refjs.raft.config import RaftConfig
 from refjs.raft.durable_state import DiskStore
-from refjs.raft.messages import Entry, EntryKind, Message, RequestVote
+from refjs.raft.messages import AppendEntries, Entry, EntryKind, InstallSnapshot, Message, RequestVote
 from refjs.raft.node import Raft
 from refjs.replica.damaged_state import go_on_without_lost
 from refjs.replica.entries import Adopt, GroupCodec, GroupEntry
 from refjs.replica.metadata_entries import AssignStream, MetadataCodec, MetaEntry
 from refjs.replica.replica import Replica
+from refjs.storage.body_store import SEGMENT_SHIFT
 from refjs.storage.cipher import Keyring, WrongKey
 from refjs.storage.disk import Disk, DiskError, NotAllowed, Unreadable
 from refjs.storage.log import ClosedLog, Log
 from refjs.storage.store_format import MARKERS, STANDALONE_META, mark_format
+from refjs.types.capability import Capability
 from refjs.types.config import StreamConfig
 from refjs.types.log_line import Level, LogLine
+from refjs.types.message import LostMessage
 from refjs.types.plain import decode_stream_config
 from refjs.types.profile import Profile
 from refjs.types.rng import Rng
@@ -233,32 +237,109 @@ class ClusterLogs(Logs):
 
     def restore(self, assignment: AssignStream, snapshot: bytes, profile: Profile) -> Replica:
         group = self.groups[assignment.group]
-        assert group.body_store is not None, "every stream group must have a body store"
-        replica = group.body_store.restore(snapshot, profile)
-        if not group.has_others():
-            lost = go_on_without_lost(replica)
-            if lost:
-                self.log(Level.ERROR, f"JetStream group {group.name}: {lost}")
-        elif replica.stream.store.lost:
+        bodies, work = group.bodies, group.work
+        is_downloaded, bodies.downloaded, bodies.is_shared = snapshot is bodies.downloaded, b"", group.has_others()
+        replica = bodies.restore(snapshot, profile)
+        store = replica.stream.store
+        replica.stream.count_lost(work.lost)
+        work.lost, known = [], list(work.damaged_segments)
+        work.forget_damage()
+        # Without the lost messages, the entries after the snapshot could have other outcomes than they had at first.
+        if store.lost:
+            work.remains = store
             self.note_damage(group, "its index is damaged", ReplicaHealth.BROKEN)
-            return Replica(replica.stream.config, assignment.timestamp, profile, group.body_store)
-        elif damage := group.body_store.check():
-            self.note_damage(group, damage)
+            return Replica(replica.stream.config, assignment.timestamp, profile, bodies)
+        if damage := go_on_without_lost(replica):
+            self.log_about(group, Level.ERROR, damage)
+        if bodies.segments.usage.is_erasing:
+            bodies.segments.remove_unused()
+            bodies.finish_erasure(store)
+        if group.has_others():
+            unrepaired = {number: "its repair is not finished" for number in known if number in bodies.segments.usage}
+            for number, problem in (unrepaired if is_downloaded else bodies.segments.find_damage()).items():
+                work.damaged_segments[number] = False
+                self.note_damage(group, problem)
+            self.note_missing(group, replica)
         return replica
 
     def note_damage(self, group: Group, damage: str, health: ReplicaHealth = ReplicaHealth.INCOMPLETE) -> None:
         """Record that this replica has lost data and must be restored from another replica."""
         if group.lose(health):
-            self.log(Level.ERROR, f"JetStream group {group.name}: {damage}; requesting a snapshot from the leader")
+            is_local = health is ReplicaHealth.INCOMPLETE and self.exchanges_notes(group)
+            source = "of the damaged messages from the other replicas" if is_local else "from the leader"
+            action = f"requesting a snapshot {source}" if group.has_others() else "continuing from what can be read"
+            self.log_about(group, Level.ERROR, f"{damage}; {action}")
             group.is_damage_logged = True
-        group.touch()
+        group.look_at_work()
 
-    def gives_up(self, assignment: AssignStream) -> bool:
+    def note_unreadable(self, group: Group, replica: Replica, loss: LostMessage) -> None:
+        """Start the repair of the segment in which a message cannot be read."""
+        message = replica.stream.store.get(loss.seq) if group.state_health is not ReplicaHealth.BROKEN else None
+        if message is not None and loss.seq not in group.work.unreadable:
+            if message.location:
+                group.work.damaged_segments[message.location >> SEGMENT_SHIFT] = False
+            self.note_damage(group, f"message {loss.seq} cannot be read")
+
+    def note_missing(self, group: Group, replica: Replica) -> None:
+        """Start fetching the messages whose bodies this replica does not have."""
+        pages = replica.stream.store.pages
+        if pages is not None and pages.missing and group.has_others():
+            self.note_damage(group, f"{len(pages.missing)} messages are missing")
+
+    def gives_up(self, assignment: AssignStream, replica: Replica, loss: LostMessage) -> bool:
         group = self.groups[assignment.group]
-        if group.has_others():
-            self.note_damage(group, "a message is lost")
+        if not group.has_others():
+            return False
+        self.note_unreadable(group, replica, loss)
+        if not self.exchanges_notes(group):
             group.step_aside(self.now, for_any=True)
-        return group.health in (ReplicaHealth.INCOMPLETE, ReplicaHealth.BROKEN)
+        return True
+
+    def exchanges_notes(self, group: Group) -> bool:
+        """Return whether no member of ``group`` is known to run a version that cannot read a ``ReplicaNote``."""
+        return not any(self._roster.lacks(each, Capability.REPLICA_NOTES) for each in group.others())
+
+    def send(self, peer: ServerId, group: Group, topic: Topic, body: bytes) -> None:
+        """Send a note to another replica of ``group``, if that server can read it."""
+        if self._roster.understands(peer, Capability.REPLICA_NOTES):
+            self._roster.send(peer, ReplicaNote(self._options.me, group.name, topic.value, body))
+
+    def hear_note(self, note: ReplicaNote) -> None:
+        """Queue a note for its group, which handles it after applying the committed entries."""
+        group = self.groups.get(note.group)
+        is_open = group is not None and group.body_store is not None and group.raft.state.open and not group.raft.halted
+        if group is not None and is_open and not self._is_deaf(note.group, group, note.sender):
+            group.work.notes.append(note)
+            group.look_at_work()
+
+    def adjust_announcements(self, group: Group, messages: list[Message]) -> list[Message]:
+        """Repeat each snapshot announcement with every heartbeat, and send none to a server that cannot read it."""
+        adjusted: list[Message] = []
+        for message in messages:
+            progress = group.raft.state.progress.get(message.target)
+            transfer = None if progress is None else progress.snapshot_transfer
+            is_announced = transfer is not None and transfer.snapshot.data == IN_PARTS
+            if not _is_announcement(message):
+                adjusted.append(message)
+            if transfer is None or not is_announced or not isinstance(message, (AppendEntries, InstallSnapshot)):
+                continue
+            if self._roster.understands(message.target, Capability.REPLICA_NOTES):
+                adjusted.append(InstallSnapshot(message.source, message.target, group.raft.term, transfer.snapshot))
+            elif not self.exchanges_notes(group):
+                group.raft.cancel_snapshot(transfer.snapshot.index)
+                group.touch()
+        return adjusted
+
+    def look_after_work(self) -> None:
+        """Write the sequence journals, and retry the requests between replicas that have had no answer."""
+        for group in self.groups.values():
+            if group.body_store is not None and not group.raft.halted:
+                group.body_store.flush_journal()
+                if group.work.offer is not None or group.work.sources or group.state_health:
+                    group.look_at_work()
+
+    def prepare_restart(self) -> None:
+        self.look_after_work()
 
     def follow(self, assignment: AssignStream) -> None:
         group = self.groups.get(assignment.group)
@@ -276,6 +357,11 @@ class ClusterLogs(Logs):
             return
         if group is None or not group.raft.state.open:
             self._early_votes.leave(message.group, message.message)
+        elif isinstance(message.message, InstallSnapshot) and _is_announcement(message.message):
+            known = group.work.offer
+            if known is None or known.term <= message.message.term:
+                group.work.offer = message.message
+                group.look_at_work()
         else:
             group.raft.step(message.message, self.now)
             group.touch_if_changed()
@@ -338,7 +424,7 @@ class ClusterLogs(Logs):
             prevote=self._options.cautious,
             sticky=self._options.cautious,
             window=self._options.window,
-            snapshot_part=self._options.snapshot_part,
+            snapshot_part=max(self._options.snapshot_part, len(IN_PARTS)),
             retain_entries=self._options.retain_entries,
             ready_bytes=0 if name == META else _READY_BYTES,
             # The meta leader announces commits immediately, so that all replicas of a new stream exist before the
@@ -356,7 +442,7 @@ class ClusterLogs(Logs):
             self.log(Level.ERROR, f"JetStream group {name}: {damage}; this server cannot vote until it is healed")
         raft = Raft.start(config, store, recovered, self._rng.split(), self.now)
         group = Group(name, raft, self.touched)
-        group.is_damage_logged = is_damaged
+        group.is_damage_logged, group.work.replayed_to = is_damaged, raft.last_index
         if name != META:
             group.body_store = bodies_of(self._disk, name, file, cipher, store)
         self.groups[name] = group
@@ -389,6 +475,10 @@ class ClusterLogs(Logs):
     def log(self, level: Level, text: str) -> None:
         """Queue a line for the server log."""
         self._lines.append(LogLine(level, text))
+
+    def log_about(self, group: Group, level: Level, text: str) -> None:
+        """Queue a line about ``group`` for the server log."""
+        self.log(level, f"JetStream group {group.name}: {text}")
 
     def take_lines(self) -> list[LogLine]:
         """Return and clear the queued log lines."""
@@ -507,6 +597,11 @@ def last_revision(group: Group) -> int:
     held = state.memory_log.slice(state.applied + 1, state.memory_log.last_index)
     entries = [codec.decode(each.data) for each in held if each.kind is EntryKind.NORMAL]
     return max([entry.revision for entry in entries if isinstance(entry, Adopt)], default=begun_with)
+
+
+def _is_announcement(message: Message) -> bool:
+    """Return whether ``message`` announces a snapshot that must be fetched in parts (``cluster.snapshot_download``)."""
+    return isinstance(message, InstallSnapshot) and message.parts == 1 and message.snapshot.data == IN_PARTS
 
 
 def _since(assignment: AssignStream) -> str:

@@ -232,6 +232,19 @@ class AccountNote:
         self.body = body
 
 
+@final
+class ReplicaNote:
+    """A request or an answer between two replicas of ``group``. ``cluster.replica_work.Topic`` lists the topics."""
+
+    __slots__ = ("body", "group", "sender", "topic")
+
+    def __init__(self, sender: ServerId, group: str, topic: int, body: bytes) -> None:
+        self.sender = sender
+        self.group = group
+        self.topic = topic
+        self.body = body
+
+
 PeerMessage: TypeAlias = (
     RouteTo
     | GroupMessage
@@ -246,4 +259,5 @@ PeerMessage: TypeAlias = (
     | GroupAbandoned
     | AccountNote
     | HandoverNotice
+    | ReplicaNote
 )

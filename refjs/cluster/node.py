@@ -49,6 +49,7 @@ from refjs.cluster.messages import (
     LeaderQuery,
     LeaderReply,
     PeerMessage,
+    ReplicaNote,
     ServerStatus,
 )
 from refjs.cluster.options import ClusterOptions
@@ -315,6 +316,9 @@ class Node:
             self._accounts.heard(message.sender)
         elif isinstance(message, AccountNote):
             self._accounts.receive(message)
+        elif isinstance(message, ReplicaNote):
+            if self._storage_limits is None or self._storage_limits.admits_note(message):
+                self._logs.hear_note(message)
         elif isinstance(message, (LeaderQuery, LeaderReply)):
             self._leader_queries.receive(message, now)
         elif isinstance(message, HandoverNotice):
@@ -399,6 +403,8 @@ class Node:
         if group.wanted and group.raft.leads():
             self._reshape(group)
         messages, sync = group.ready()
+        if group.work.has_announced:
+            messages = self._logs.adjust_announcements(group, messages)
         if messages:
             effects += [SendPeer(m.target, GroupMessage(group.name, m)) for m in messages]
         if sync:
@@ -408,7 +414,7 @@ class Node:
                 self._compaction.follow(group, self.broker.jetstream)
             except DiskError as error:  # a partly applied entry is applied again after a restart
                 self._logs.fault = str(error)
-        if group.raft.lags() or (group.gives_back() and not self._logs.fault):
+        if group.raft.lags() or ((group.gives_back() or group.work.has_more) and not self._logs.fault):
             self._lagging.append(group)
         if group.wanted and group.has_changes and group.raft.leads():
             group.touch()  # the applied entries may allow the membership change to continue
@@ -477,6 +483,7 @@ class Node:
         self._single_replica_recovery.look_after(jetstream, now)
         self._quorum_override.look_after(now)
         renew_damaged(self._logs, now)
+        self._logs.look_after_work()
         if self._storage_limits is not None:
             self._storage_limits.look_after()
         hand_over_sleeping(self._logs, jetstream, self._roster, now)

@@ -4,9 +4,11 @@
 
                     a message is lost       its index is lost
         start -> WHOLE -------------> INCOMPLETE -------------> BROKEN
-          |       ^ ^                     |                       |
-          |       | '---------------------+-----------------------'
-          |       |              the leader's snapshot is installed
+          |       ^ ^ ^                   |                       |
+          |       | | '-------------------'                       |
+          |       | |   the messages are fetched or given up      |
+          |       | '---------------------------------------------'
+          |       |     the leader's snapshot is installed, or no replica is intact
           |       |
           |       |  the acknowledged entries are restored,
           |       |  or the group has no other member
@@ -34,7 +36,7 @@ class ReplicaHealth(IntEnum):
     FENCED = 1
     """The replica's log has lost acknowledged entries, so the replica does not vote or start elections."""
     INCOMPLETE = 2
-    """The replica has lost messages, so it gives up leadership and requests a snapshot, but still applies entries."""
+    """The replica has lost messages, so it fetches them from the other replicas, and still applies entries."""
     BROKEN = 3
     """The replica has lost its index or other state, so it requests a snapshot and stops applying entries.
 

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Final, final
 
 from refjs.cluster.events import SendPeer
-from refjs.cluster.messages import ServerStatus
+from refjs.cluster.messages import PeerMessage, ServerStatus
 from refjs.types.capability import ALL_CAPABILITIES, Capabilities, Capability
 from refjs.types.units import SECOND, Nanos, ServerId, next_beat
 
@@ -64,6 +64,10 @@ class Roster:
         status = self._describe()
         self._last_sent += [SendPeer(other, status) for other in self.others]
 
+    def send(self, server: ServerId, message: PeerMessage) -> None:
+        """Queue a message for another server."""
+        self._last_sent.append(SendPeer(server, message))
+
     # -- queries --------------------------------------------------------------------------------------------------
 
     def status(self, server: ServerId) -> ServerStatus | None:
@@ -74,6 +78,10 @@ class Roster:
         """Return whether ``server`` announced ``capability`` when it last connected to this server."""
         announced = self._capabilities.get(server)
         return announced is not None and capability in announced
+
+    def lacks(self, server: str, capability: Capability) -> bool:
+        """Return whether ``server`` has connected to this server without announcing ``capability``."""
+        return server in self._capabilities and not self.understands(server, capability)
 
     def heard_at(self, server: ServerId) -> Nanos:
         """Return the time of the last status message from ``server``, or 0 if none is recorded."""

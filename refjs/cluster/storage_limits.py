@@ -17,7 +17,8 @@ from typing import Final, final
 
 from refjs.cluster.group import Group
 from refjs.cluster.logs import ClusterLogs
-from refjs.cluster.messages import GroupMessage
+from refjs.cluster.messages import GroupMessage, ReplicaNote
+from refjs.cluster.replica_work import Topic
 from refjs.engine.server_quota import ServerQuota
 from refjs.jetstream.api.jetstream import JetStream
 from refjs.jetstream.streams.admission import log_server_limit
@@ -80,6 +81,15 @@ class StorageLimits:
             # This follower does not help its leader to commit, so it must not shield the leader from an election.
             group.raft.lose(group.raft.leader, self._logs.now)
         return received
+
+    def admits_note(self, note: ReplicaNote) -> bool:
+        """Return whether to handle ``note``. A part of a snapshot is discarded if the stream does not fit."""
+        group, host = self._logs.groups.get(note.group), self._jetstream.host_of(note.group)
+        if note.topic != Topic.PART or group is None or host is None:
+            return True
+        storage = host.replica.stream.config.storage
+        group.lacks_space = self.quota.limit(storage) >= 0 and not self._track_backlog(group, storage).fits
+        return not group.lacks_space
 
     def _admit_entries(
         self, group: Group, storage: StorageKind, received: GroupMessage, message: AppendEntries

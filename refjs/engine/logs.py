@@ -21,6 +21,7 @@ from refjs.storage.codec import CorruptData
 from refjs.storage.disk import Disk, NotAllowed, Unreadable
 from refjs.types.config import StorageKind, StreamConfig
 from refjs.types.log_line import Level, LogLine
+from refjs.types.message import LostMessage
 from refjs.types.profile import Profile
 
 if TYPE_CHECKING:
@@ -53,11 +54,8 @@ class Logs(ABC):
 
         return Replica.restore(snapshot, profile)
 
-    def gives_up(self, assignment: AssignStream) -> bool:
-        """Report that this server has lost some of a stream's data.
-
-        Return True if other servers will restore the lost data and lead the stream until the data is restored.
-        """
+    def gives_up(self, assignment: AssignStream, replica: Replica, loss: LostMessage) -> bool:
+        """Report that this server cannot read a message. Return whether the other replicas are asked for it."""
         return False
 
     def mark_unassigned(self, assignment: AssignStream) -> None:  # noqa: B027 - only standalone servers need the mark

@@ -26,12 +26,12 @@ from zlib import crc32
 from refjs.lazy_dataclass import dataclass
 from refjs.raft.encoding import decode_entry, decode_remains, decode_snapshot, encode_entry, encode_snapshot
 from refjs.raft.messages import Entry, Snapshot
-from refjs.storage.cipher import Cipher
+from refjs.storage.cipher import Cipher, WrongKey
 from refjs.storage.codec import CorruptData, Reader, Writer
 from refjs.storage.compacted_log import CompactedLog
 from refjs.storage.compressed_disk import CompressedDisk
 from refjs.storage.disk import Disk, DiskError, Unreadable
-from refjs.storage.write_ahead_log import Wal
+from refjs.storage.write_ahead_log import Recovery, Wal
 from refjs.types.digits import U64_MAX
 from refjs.types.units import ServerId
 
@@ -103,6 +103,18 @@ class Recovered:
     """Whether the log is empty only because the server has stored no entries since its group was created."""
     repaired: str = ""
     """A message for the operator that describes any damage that recovery repaired."""
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class Survivors:
+    """The readable entries of a damaged log file, by index."""
+
+    entries: dict[int, Entry]
+    damaged_bytes: int
+    is_end_intact: bool
+    is_first_file: bool = False
+    """Whether the file began with the log's first entry, so that no snapshot is needed to apply the entries."""
 
 
 class Store(ABC):
@@ -178,6 +190,14 @@ class Store(ABC):
         """Return the highest log index on disk, including entries after a damaged record, or 0 for an empty log."""
         return 0
 
+    def survivors(self) -> Survivors | None:
+        """Return what can be read of the log file that was last found damaged, or None if unavailable."""
+        return None
+
+    def checkpoint(self) -> bytes:
+        """Return the data of the latest snapshot as it is stored, or empty bytes if there is none."""
+        return b""
+
     def remains(self) -> tuple[Snapshot, list[Entry]] | None:
         """Return the readable prefix of a damaged snapshot and the entries after it, or None if unavailable."""
         return None
@@ -216,7 +236,8 @@ class DiskStore(Store):
     ``state_elsewhere`` means that the state machine keeps most of its data outside the snapshot, so the stored snapshot
     is useless to other servers. If ``state_elsewhere`` is set, the store keeps compacted log entries in
     ``<name>/past``. The leader can send the retained entries to a lagging follower instead of a snapshot. Recovery also
-    uses the retained entries if the start of the current log file is damaged.
+    uses the retained entries if the start of the current log file is damaged. A group with one voter also keeps a
+    copy of its snapshot in ``<name>/spare``, because no other server can replace it.
     """
 
     def __init__(
@@ -238,10 +259,12 @@ class DiskStore(Store):
         """The view of the disk through which the old log files are read, which may have been compressed."""
         self._past = CompactedLog(self.files, f"{name}/past")
         self._state_elsewhere = state_elsewhere
+        self._spare = Wal(disk, f"{name}/spare", position[1] if position else None)
+        self._has_spare = False
 
     def recover(self) -> Recovered:
         """Read the stored state from disk. Call this method exactly once, before any other method."""
-        recovery = self._past.repair(self.wal, self.wal.recover())
+        recovery = self._use_spare(self._past.repair(self.wal, self.wal.recover()))
         found = Recovered(repaired=recovery.repaired)
         self._was_damaged = recovery.damage is not None
         if recovery.damage is not None:
@@ -259,6 +282,19 @@ class DiskStore(Store):
         keeps_nothing = not found.entries and found.snapshot is None and not found.damage
         found.is_new_group = self._is_new_group and keeps_nothing and found.hard_state.fence == 0
         return found
+
+    def _use_spare(self, recovery: Recovery) -> Recovery:
+        """Repair the start of the log from the spare snapshot, or else bring the spare snapshot up to date."""
+        try:
+            spare = self._spare.recover()
+        except WrongKey:  # The key has changed.
+            spare = Recovery(1, b"", [], None, 0, missing=False)
+        self._has_spare, self._spare.damage = not spare.missing, None
+        if recovery.damage is not None and recovery.damage.at == 0:
+            return (self._state_elsewhere and self.wal.recover_with(spare.first_index, spare.checkpoint)) or recovery
+        if self._has_spare and recovery.checkpoint and spare.checkpoint != recovery.checkpoint:
+            self._spare.reset(recovery.first_index, recovery.checkpoint, [])
+        return recovery
 
     def _recover_hard_state(self, found: Recovered) -> None:
         contents = [self._read_hard_state(name) for name in self._hard_states]
@@ -313,7 +349,14 @@ class DiskStore(Store):
         else:
             self._past.keep(self.wal, snapshot.index, past_max)
         records = [encode_entry(entry) for entry in entries]
-        self.wal.reset(snapshot.index + 1, encode_snapshot(snapshot), records)
+        checkpoint = encode_snapshot(snapshot)
+        self.wal.reset(snapshot.index + 1, checkpoint, records)
+        if self._state_elsewhere and len(snapshot.members.voters) == 1:
+            self._spare.reset(snapshot.index + 1, checkpoint, [])
+            self._has_spare = True
+        elif self._has_spare:
+            self._disk.remove(self._spare.name)
+            self._has_spare = False
 
     def read(self, first: int, size: int) -> list[Entry]:
         for stretch in (*self._past.stretches, self.wal.stretch()):
@@ -346,6 +389,18 @@ class DiskStore(Store):
 
     def last_found(self) -> int:
         return self.wal.last_found()
+
+    def survivors(self) -> Survivors | None:
+        records, damaged_bytes, is_end_intact, salt = self.wal.read_damaged_copy()
+        try:
+            entries = {index: decode_entry(data) for index, data in records.items()}
+            return Survivors(entries, damaged_bytes, is_end_intact, bool(entries) and salt == self.wal.salt_for(1))
+        except CorruptData:
+            return None
+
+    def checkpoint(self) -> bytes:
+        stored = self.wal.read_checkpoint()
+        return decode_snapshot(stored).data if stored else b""
 
     def remains(self) -> tuple[Snapshot, list[Entry]] | None:
         if not self._was_damaged:  # ignore damaged files that an earlier recovery set aside

@@ -115,6 +115,16 @@ def on_snapshot(state: State, message: InstallSnapshot) -> None:
     _accept(state, message.source, snapshot.index)
 
 
+def needs_snapshot(state: State, message: InstallSnapshot) -> bool:
+    """Return whether ``on_snapshot`` would use the data of ``message``."""
+    snapshot = message.snapshot
+    if message.term < state.term or (message.term == state.term and state.role is Role.LEADER):
+        return False
+    if state.memory_log.term_at(snapshot.index) == snapshot.term:
+        return state.renewing and snapshot.index >= state.applied
+    return snapshot.index > state.commit
+
+
 def _renew(state: State, message: InstallSnapshot) -> None:
     """Collect a chunk of a requested snapshot, and replace the state machine once all chunks have arrived."""
     whole = _gather(state, message)

@@ -275,12 +275,46 @@ class Raft:
                 state.restore(salvaged)
             assert state.fenced and state.members.now == Members((self.me,)), "not a fenced sole member"  # noqa: PT018
             state.store.truncate_from(state.memory_log.last_index + 1)
-            state.set_hard_state(HardState(state.term + 1, self.me, 0))
+            state.set_hard_state(HardState(state.term + 1, self.me, state.hard_state.fence))
             if data:
                 state.write(Entry(state.memory_log.last_index + 1, state.term, EntryKind.NORMAL, data))
         except DiskError as error:
             self._halt(error)
         state.election_at = now
+        self.resume_voting(state.memory_log.end, now)
+
+    def extend_log(self, snapshot: Snapshot | None, entries: list[Entry]) -> None:
+        """Append ``entries``, which this fenced server had stored before its log was damaged.
+
+        If some committed entries are lost on every server, ``snapshot`` takes their place and replaces the log.
+        """
+        state = self.state
+        assert state.fenced, "only a damaged log can be extended without a leader"
+        term = max([state.term, 0 if snapshot is None else snapshot.term, *[entry.term for entry in entries]])
+        try:
+            if term > state.term:
+                state.set_hard_state(HardState(term, NOBODY, state.hard_state.fence))
+            if snapshot is not None:
+                state.restore(snapshot)
+            for entry in entries:
+                state.write(entry)
+        except DiskError as error:
+            self._halt(error)
+
+    def resume_voting(self, end: tuple[int, int], now: Nanos) -> None:
+        """Let this fenced server vote for candidates whose logs reach the term and index ``end``.
+
+        The caller must know that a log which reaches ``end`` has every committed entry. If this server's own log
+        reaches ``end``, the server is no longer fenced once that log is durable.
+        """
+        state = self.state
+        if self.halted or not state.fenced:
+            return
+        state.now, state.catch_up_target = now, end
+        try:
+            regain_vote(state)
+        except DiskError as error:
+            self._halt(error)
 
     def await_leader(self, term: int) -> None:
         """Withhold this server's vote until a leader of ``term`` or a later term has sent its commit index.
@@ -352,6 +386,24 @@ class Raft:
             state.applied, state.memory_log.term_at(state.applied), state.members.at(state.applied), data
         )
         state.snapshot_wanted = False
+
+    def learn_commit(self, index: int, term: int) -> None:
+        """Advance the commit index, because the application knows that the entry with this index and term committed."""
+        if self.state.memory_log.term_at(index) == term:
+            self.state.commit = max(self.state.commit, index)
+
+    def snapshots_in_flight(self) -> list[int]:
+        """Return the indexes of the snapshots that this leader is sending."""
+        transfers = [each.snapshot_transfer for each in self.state.progress.values()]
+        return [each.snapshot.index for each in transfers if each is not None]
+
+    def cancel_snapshot(self, index: int) -> None:
+        """Stop sending the snapshot at ``index``. The followers that needed it get a new one."""
+        for progress in self.state.progress.values():
+            transfer = progress.snapshot_transfer
+            if transfer is not None and transfer.snapshot.index == index:
+                progress.asked = transfer.renews
+                progress.probe(progress.match + 1)
 
     def compact(self, index: int, data: bytes, past_max: int = 0, *, again: bool = False) -> None:
         """Compact the log by replacing the entries up to ``index`` with the snapshot ``data``.

@@ -2,30 +2,53 @@
 
 from __future__ import annotations
 
-from refjs.replica.entries import GroupCodec
+from typing import Final
+
+from refjs.replica.entries import GroupCodec, GroupEntry, PublishBatch, Publishes
 from refjs.replica.replica import Replica
 from refjs.storage.codec import CorruptData, Reader
-from refjs.stream.message_index import ROWS
+from refjs.stream.entries import Publish
 from refjs.stream.search import count_from
 from refjs.stream.snapshot import read_remains
-from refjs.stream.store import MessageStore
 from refjs.types.message import StoredMessage
 from refjs.types.profile import Profile
 from refjs.types.units import Seq
+
+_RANGES_MAX: Final = 50
 
 
 def go_on_without_lost(replica: Replica) -> str:
     """Remove all references to lost messages from the stream's message schedules and consumers.
 
-    Return a description of the loss, or an empty string if no messages were lost.
+    Return a description of the damage to the index, or an empty string if there was none.
     """
     stream, store = replica.stream, replica.stream.store
     if not store.lost:
-        return ""
+        return f"{store.rebuilt} damaged index pages were rebuilt from the messages" if store.rebuilt else ""
     for seq in [seq for seq in stream.schedules.fired if seq not in store]:
         del stream.schedules.fired[seq]
     recount(replica)
-    return f"its index is damaged: messages {_ranges(store)} are lost"
+    stream.count_lost(store.lost)
+    return f"its index is damaged: messages {format_ranges(store.lost)} are lost"
+
+
+def replay_after_loss(replica: Replica, entry: GroupEntry, last_seq: Seq) -> None:
+    """Apply an entry after earlier entries were lost, with the outcome that clients were told.
+
+    ``last_seq`` is the stream's last sequence after the entry was first applied. Without it, a duplicate of a lost
+    message would now be stored, or a conditional publish refused, and all later messages would change their sequence.
+    """
+    store = replica.stream.store
+    messages = entry.messages if isinstance(entry, (Publishes, PublishBatch)) else [entry]
+    for position, message in enumerate(messages):
+        if not isinstance(message, Publish):
+            replica.apply(message)
+        elif last_seq - store.last_seq == len(messages) - position:
+            replica.publish_accepted(message)
+        elif store.last_seq < last_seq:
+            replica.apply(message)
+        else:
+            store.add_stray(message.location)
 
 
 def recount(replica: Replica) -> None:
@@ -38,14 +61,13 @@ def recount(replica: Replica) -> None:
         consumer.num_pending = len(consumer.first) + count_from(store, consumer.filters, consumer.next_seq)
 
 
-def _ranges(store: MessageStore) -> str:
-    """Format the ranges of stream sequences that were lost with the damaged parts of the index."""
+def format_ranges(seqs: list[Seq]) -> str:
+    """Format sorted sequences as ranges, such as "3, 5 to 9". A long list is cut short."""
     ranges: list[tuple[Seq, Seq]] = []
-    for first in store.lost:
-        joins = ranges and ranges[-1][1] == first - 1
-        begin = ranges.pop()[0] if joins else max(first, 1)
-        ranges.append((begin, first + ROWS - 1))
-    return ", ".join(f"{first} to {min(last, store.last_seq)}" for first, last in ranges)
+    for seq in seqs:
+        ranges.append((ranges.pop()[0] if ranges and ranges[-1][1] == seq - 1 else seq, seq))
+    shown = [f"{first} to {last}" if first < last else str(first) for first, last in ranges[:_RANGES_MAX]]
+    return ", ".join(shown) + (f", and others up to {seqs[-1]}" if len(ranges) > _RANGES_MAX else "")
 
 
 def rebuild(data: bytes, entries: list[bytes], profile: Profile) -> tuple[Replica, str]:

@@ -39,6 +39,13 @@ def has_messages(entry: GroupEntry) -> bool:
     return isinstance(entry, (Publish, Publishes, Copied, PublishBatch, RestorePart))
 
 
+def count_messages(entry: GroupEntry) -> int:
+    """Return the number of messages in ``entry``."""
+    return (
+        len(entry.messages) if isinstance(entry, (Publishes, PublishBatch, RestorePart)) else int(has_messages(entry))
+    )
+
+
 def set_locations(entry: GroupEntry, location: int, at: int, *, shares: bool) -> None:
     """Set the location of each message in ``entry``, whose encoding starts at position ``at`` of a record.
 

@@ -34,6 +34,7 @@ from refjs.replica.outcomes import BatchStored, ConsumerGone, ConsumerMade, Grou
 from refjs.replica.start_position import find_start, start_to_count_from
 from refjs.storage.body_store import BodyStore
 from refjs.storage.codec import CorruptData, Reader, Writer, digest
+from refjs.stream import paging
 from refjs.stream.atomic_batch import check_batch
 from refjs.stream.copied import MIRROR, Copied, PassOver, Positions, Unexpected
 from refjs.stream.copying import copy
@@ -55,17 +56,19 @@ from refjs.stream.entries import (
     TrimPerSubject,
     TrimRange,
 )
+from refjs.stream.message_index import VERSION as _INDEX_VERSION
 from refjs.stream.schedules import target_of
 from refjs.stream.search import count_from, is_much_to_count, last_per_subject, next_matching
 from refjs.stream.snapshot import (
     copy_stream,
+    encode_around_index,
     read_stream,
     read_stream_index,
     restore_messages,
     write_outline,
     write_stream,
-    write_stream_index,
 )
+from refjs.stream.store import MessageStore
 from refjs.stream.stream import Stream
 from refjs.subject.grammar import is_concrete, is_subset
 from refjs.subject.interest import Interest
@@ -76,7 +79,15 @@ from refjs.types.profile import Profile
 from refjs.types.units import Nanos, Subject
 
 _EVERYTHING: Final[list[Subject]] = [b">"]
-_INDEX_VERSION: Final = 3
+
+
+def join_index(store: MessageStore, around: tuple[bytes, bytes]) -> bytes:
+    """Return a checkpoint that consists of the index of ``store`` and the result of ``Replica.encode_around_index``."""
+    writer = Writer()
+    writer.u64(_INDEX_VERSION)
+    writer.encoded(around[0])
+    paging.write_index(store, writer)
+    return writer.done() + around[1]
 
 
 @final
@@ -123,7 +134,10 @@ class Replica:
         if isinstance(entry, ForConsumer):
             return self._for_consumer(entry)
         if isinstance(entry, Copied):
-            return self._copy(entry)
+            outcome = self._copy(entry)
+            if not isinstance(outcome, Stored):
+                self.stream.store.add_stray(entry.message.location)
+            return outcome
         return self._apply_rare(entry)
 
     def _apply_rare(self, entry: RareEntry) -> GroupOutcome:
@@ -164,11 +178,17 @@ class Replica:
             case _:
                 assert_never(entry)
 
+    def publish_accepted(self, entry: Publish) -> None:
+        """Apply a publish without its checks, because it was accepted before earlier entries were lost."""
+        self._publish(entry, checked=True)
+
     def _publish(self, entry: Publish, *, checked: bool = False) -> Outcome:
         stream = self.stream
         consumers = self.interested(entry.subject) if self.consumers else ()
         wanted = bool(consumers) or stream.config.retention is not Retention.INTEREST
         outcome = stream.publish(entry, wanted=wanted, checked=checked)
+        if not isinstance(outcome, Stored):
+            stream.store.add_stray(entry.location)
         if self.consumers or stream.removed:
             self._notify_published(outcome, consumers)
         return outcome
@@ -223,6 +243,8 @@ class Replica:
     def _publish_batch(self, entry: PublishBatch) -> BatchStored | Refused:
         error = check_batch(self.stream, entry.messages)
         if error is not None:
+            for message in entry.messages:
+                self.stream.store.add_stray(message.location)
             return Refused(error)
         return BatchStored([self._publish(message, checked=True) for message in entry.messages])
 
@@ -560,14 +582,16 @@ class Replica:
         ``from_index`` rebuilds a replica from the checkpoint. Unlike ``snapshot``, the ``index`` method writes every
         message to disk and finishes all background counts of ``num_pending``.
         """
-        writer = Writer()
-        writer.u64(_INDEX_VERSION)
-        writer.u64(self.revision)
-        writer.flag(self.restoring)
-        write_stream_index(writer, self.stream)
+        return join_index(self.stream.store, self.encode_around_index())
+
+    def encode_around_index(self) -> tuple[bytes, bytes]:
+        """Return the parts of a checkpoint before and after the index. They do not depend on this server's files."""
         self.finish_counts()
-        self._write_rest(writer)
-        return writer.done()
+        (head, expiry), before, after = encode_around_index(self.stream), Writer(), Writer()
+        before.u64(self.revision)
+        before.flag(self.restoring)
+        self._write_rest(after)
+        return before.done() + head, expiry + after.done()
 
     @classmethod
     def from_index(cls, data: bytes, profile: Profile, body_store: BodyStore) -> Replica:
@@ -577,7 +601,7 @@ class Replica:
         if not 1 <= version <= _INDEX_VERSION:
             raise CorruptData(f"unsupported index version {version} (the newest supported is {_INDEX_VERSION})")
         revision, restoring = reader.u64(), reader.flag()
-        stream = read_stream_index(reader, profile, body_store, has_columns=version > 1)
+        stream = read_stream_index(reader, profile, body_store, version=version)
         return cls._of(revision, stream, reader, restoring=restoring)
 
     def copied_to(self, body_store: BodyStore) -> tuple[Replica, list[str]]:

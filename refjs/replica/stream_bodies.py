@@ -2,27 +2,32 @@
 
 from __future__ import annotations
 
-from contextlib import suppress
+from collections.abc import Callable
 from struct import Struct
 from typing import Final, final
 
 from refjs.replica.entries import GroupCodec, published_body
-from refjs.storage.body_store import REDUNDANT, BodyStore, LostBodyError
+from refjs.storage.body_store import LABEL, REDUNDANT, SEGMENT_SHIFT, BodyStore, LostBodyError, Survivor
 from refjs.storage.cipher import WrongKey
 from refjs.storage.codec import CorruptData
-from refjs.storage.disk import Unreadable
 from refjs.storage.log_segments import IN_ENTRY
 from refjs.storage.segments import Segments
-from refjs.stream.copied import Copied
+from refjs.stream.copied import MIRROR, Copied
+from refjs.stream.entries import Publish
+from refjs.types.units import Seq
 
 MARK: Final = Struct("<Q")
 """The 8-byte prefix of every record in a stream's segment files.
 
 The prefix of a log entry is the stream's last sequence before the entry. The prefix of a separately stored message body
-is the disk location of the record that the body was derived from, or 0.
+is the disk location of the record that the body was derived from, or 0. If the prefix is ``_LABELLED``, that location
+and the message's label come next.
 """
 MARK_SIZE: Final = 8
 _NO_ORIGIN: Final = MARK.pack(0)
+_LABELLED: Final = MARK.pack(1)
+_LABEL_AT: Final = 2 * MARK_SIZE
+_LABEL_END: Final = _LABEL_AT + LABEL.size
 _OVERHEAD: Final = 40
 """The approximate number of bytes that a message occupies in a segment in addition to its body."""
 
@@ -38,8 +43,12 @@ class StreamBodies(BodyStore):
         self.segments = segments
         self._codec = GroupCodec()
 
-    def put(self, data: bytes, origin: int = 0) -> int:
-        location = self.segments.put(MARK.pack(origin) + data)
+    @property
+    def needs_labels(self) -> bool:
+        return True
+
+    def put(self, data: bytes, origin: int = 0, label: bytes = b"") -> int:
+        location = self.segments.put(b"".join((_LABELLED if label else b"", MARK.pack(origin), label, data)))
         self.claim(location, len(data))
         return location
 
@@ -49,9 +58,12 @@ class StreamBodies(BodyStore):
             self.claim(locations[0], sum(map(len, pieces)) + _OVERHEAD * (len(pieces) - 1))
         return locations
 
-    def copy(self, location: int) -> int:
+    def copy(self, location: int, label: bytes = b"") -> int:
         body, origin = self.read_with_origin(location)
-        return self.put(body, origin)
+        return self.put(body, origin, label)
+
+    def add_stray(self, location: int) -> None:
+        self.segments.add_stray(location)
 
     def read(self, location: int) -> bytes:
         return self.read_with_origin(location)[0]
@@ -60,8 +72,12 @@ class StreamBodies(BodyStore):
         """Return the body at ``location``, and the location of the record from which it was derived, or 0."""
         if location & IN_ENTRY:
             return self.segments.logs.body(location, self.segments.usage), 0
+        if not location:
+            raise LostBodyError("this replica does not have its body")
         try:
             index, data = self.segments.read(location)
+            if index == 0 and data.startswith(_LABELLED):
+                return data[_LABEL_END:], int.from_bytes(data[MARK_SIZE:_LABEL_AT], "little")
             if index == 0:
                 return data[MARK_SIZE:], int.from_bytes(data[:MARK_SIZE], "little")
             body = published_body(data, MARK_SIZE)
@@ -74,12 +90,41 @@ class StreamBodies(BodyStore):
             raise LostBodyError(f"entry {index} is not a message")
         return entry.message.body, 0
 
-    def origin_of(self, location: int) -> int:
-        """Return the location of the record from which the body at ``location`` was derived, or 0 if none is known."""
-        try:
-            return self.read_with_origin(location)[1]
-        except LostBodyError:
-            return 0
+    def read_combined(self, location: int, other: int) -> bytes:
+        return self.segments.read_combined(location, other)[MARK_SIZE:]
+
+    def find_survivors(self, lowest: int, highest: int, is_wanted: Callable[[Seq], bool]) -> dict[Seq, Survivor]:
+        found: dict[Seq, Survivor] = {}
+        for number in self.segments_between(lowest, highest):
+            found |= {seq: each for seq, each in self.survivors_in(number).items() if is_wanted(seq)}
+        return found
+
+    def segments_between(self, lowest: int, highest: int) -> list[int]:
+        """Return the completed segments with a number in this range, oldest first."""
+        numbers = [number for number, _ in self.segments.usage.in_use() if lowest <= number <= highest]
+        return sorted(numbers, key=self.segments.names.serial)
+
+    def survivors_in(self, number: int) -> dict[Seq, Survivor]:
+        """Return the messages in the intact records of a segment that is not a Raft log file."""
+        found: dict[Seq, Survivor] = {}
+        records = self.segments.records(number)
+        next_index, last_seq = self.segments.usage.end_of(number)
+        marks = {next_index: MARK.pack(last_seq)} | {index: data[:MARK_SIZE] for _, index, data in records if index}
+        strays = [(first, last) for each, first, last in self.segments.usage.strays() if each == number]
+        for location, index, data in records:
+            if not index and data.startswith(_LABELLED):
+                seq, ts, subject, header_size = LABEL.unpack_from(data, _LABEL_AT)
+                found[seq] = Survivor(location, len(data) - _LABEL_END, header_size, ts, subject)
+            elif index and marks.get(index + 1) != marks[index]:  # Otherwise, the entry stored no message.
+                entry, seq = self._codec.decode(data[MARK_SIZE:]), int.from_bytes(marks[index], "little") + 1
+                if isinstance(entry, Copied):
+                    seq = entry.seq if entry.key == MIRROR else seq
+                    entry = entry.message
+                # Without the next entry, a publish with headers may have been refused in favour of a damaged one.
+                is_stray = any(first <= location - (number << SEGMENT_SHIFT) <= last for first, last in strays)
+                if isinstance(entry, Publish) and (index + 1 in marks or not is_stray or not entry.header_size):
+                    found[seq] = survivor_of(entry, location)
+        return found
 
     def compress(self) -> None:
         """Compress the next part of the oldest completed segment that is still uncompressed."""
@@ -94,9 +139,11 @@ class StreamBodies(BodyStore):
     def release_all(self) -> None:
         self.segments.usage.release_all()
 
-    def erase(self, location: int) -> None:
-        """Overwrite the record at ``location``, and also the original record if the body is a modified copy."""
-        origin = self.origin_of(location)
-        for each in (location, origin) if origin else (location,):
-            with suppress(Unreadable):  # Data that the disk cannot read does not need to be erased.
-                self.segments.erase(each)
+    def is_fully_counted(self, number: int, sizes: list[int]) -> bool:
+        """Return whether blobs of these sizes account for all bytes that are in use in the segment ``number``."""
+        return sum(sizes) + _OVERHEAD * len(sizes) >= self.segments.usage.used().get(number, 0)
+
+
+def survivor_of(message: Publish, location: int) -> Survivor:
+    """Describe the message of a log entry whose body is at ``location``."""
+    return Survivor(location, len(message.body), message.header_size, message.timestamp, message.subject)

@@ -15,11 +15,12 @@ from __future__ import annotations
 from typing import Final, final
 
 from refjs.consumer.entries import Deliver
-from refjs.replica.damaged_state import go_on_without_lost, recount
-from refjs.replica.entries import ForConsumer, GroupCodec, GroupEntry, PublishBatch, Publishes
+from refjs.replica.damaged_state import go_on_without_lost, recount, replay_after_loss
+from refjs.replica.entries import ForConsumer, GroupCodec, GroupEntry, PublishBatch, Publishes, RestorePart
+from refjs.replica.erasure import condemn, erase_strays
 from refjs.replica.replica import Replica
 from refjs.replica.stream_bodies import MARK, MARK_SIZE, StreamBodies
-from refjs.storage.body_store import SEGMENT_SHIFT, LostBodyError
+from refjs.storage.body_store import LostBodyError
 from refjs.storage.cipher import Cipher
 from refjs.storage.codec import CorruptData
 from refjs.storage.disk import Disk
@@ -94,9 +95,11 @@ class StreamLog(Log[GroupEntry]):
 
         Entries that only record deliveries to a consumer do not set this flag.
         """
-        self._erased: list[int] = []
-        """The locations of the messages that must be overwritten before any response is sent."""
+        self._erased: list[StoredMessage] = []
+        """The messages that must be overwritten before any response is sent."""
         self._checkpoint_size = 0
+        self._overhead = 0
+        """The size of the newest segment's header, usage counts and second copies of index pages."""
         self._checkpoint_index = 1
         """The index of the first entry after the newest checkpoint."""
         self._ended = False
@@ -106,8 +109,7 @@ class StreamLog(Log[GroupEntry]):
         self._flushed_to = 0
         """The index of the first entry that was proposed after the last flush."""
         self._postponed = 0
-        self._has_moved = False
-        """Whether compaction has moved messages that the newest checkpoint still lists at their old locations."""
+        self._checkpoint_config: StreamConfig | None = None
         self._to_empty: list[int] = []
         self._states_due = 0
         """The number of checkpoints that must still be written before compacted segments can be deleted."""
@@ -124,7 +126,7 @@ class StreamLog(Log[GroupEntry]):
         elif found.checkpoint:
             self.replica = Replica.from_index(found.checkpoint, profile, self.body_store)
             self._checkpoint_size = len(found.checkpoint)
-        lost = go_on_without_lost(self.replica)
+        lost, self._checkpoint_config = go_on_without_lost(self.replica), self.replica.stream.config
         self._replay(found)
         if self.lines:  # The replay reported damage.
             recount(self.replica)
@@ -138,6 +140,8 @@ class StreamLog(Log[GroupEntry]):
         # A segment of an earlier format is not continued, because its checksums do not cover the position.
         if self._leave_out_missing() or found.holes or lost or not self._segments.salt:
             self.checkpoint()
+        if self._erased or self._segments.usage.is_erasing:  # A crash has interrupted a secure delete.
+            self._overwrite()
 
     def _leave_out_missing(self) -> bool:
         """Remove and log the messages whose segment files are truncated or missing. Return whether any were lost.
@@ -189,14 +193,17 @@ class StreamLog(Log[GroupEntry]):
     def _replay(self, found: Opened) -> None:
         expected = found.first_index
         holes = {hole.first: hole for hole in found.holes if hole.last == 0 or hole.first <= hole.last}
-        for index, data, location in found.entries:
+        is_after_loss = len(self.replica.stream.store.lost) > 0
+        for position, (index, data, location) in enumerate(found.entries):
             last: Seq = MARK.unpack_from(data)[0]
             if index != expected:
                 self._skip_to(last, holes.get(expected))
+                is_after_loss = True
             # The stream can fall behind the recorded sequence if the replay rejected a counter increment that was
             # originally accepted.
             elif self.replica.revision and last > self.replica.stream.store.last_seq:
                 self._skip_to(last, None, "a log entry depends on a lost message")
+                is_after_loss = True
             expected = index + 1
             try:
                 entry = self._codec.decode(data[MARK_SIZE:])
@@ -204,9 +211,14 @@ class StreamLog(Log[GroupEntry]):
                 self._log_line(Level.ERROR, f"entry {index} cannot be read and was skipped: {error}")
                 continue
             self._set_locations(entry, location)
-            self.replica.apply(entry)
+            after = _last_seq_after(found, position) if is_after_loss else None
+            if after is None:
+                self.replica.apply(entry)
+            else:
+                replay_after_loss(self.replica, entry, after)
             paging.make_room(self.replica.stream.store)
         self.replica.terminated.clear()
+        self._erased = [each for each in self.replica.erased if not self._segments.is_erased(abs(each.location))]
         self.replica.erased.clear()
         self.replica.is_emptied = False
         tail = holes.get(expected)
@@ -237,6 +249,9 @@ class StreamLog(Log[GroupEntry]):
         elif isinstance(entry, Copied):
             entry.message.location = location
         elif isinstance(entry, PublishBatch):
+            for publish in entry.messages:
+                publish.location = -location
+        elif isinstance(entry, RestorePart):
             for message in entry.messages:
                 message.location = -location
 
@@ -287,8 +302,7 @@ class StreamLog(Log[GroupEntry]):
         return not self._ended
 
     def erase(self, message: StoredMessage) -> None:
-        if message.location:
-            self._erased.append(abs(message.location))
+        self._erased.append(message)
 
     # -- writing and compaction ----------------------------------------------------------------------------------
 
@@ -308,7 +322,7 @@ class StreamLog(Log[GroupEntry]):
         if self._erased:
             self._overwrite()
         is_emptied, self.replica.is_emptied = self.replica.is_emptied, False
-        is_due = is_emptied or (self._segments.size >= size_max and not self._postpones())
+        is_due = is_emptied or (self._segments.size > size_max and not self._postpones())
         if is_due:
             self.checkpoint()
         if is_emptied:
@@ -327,7 +341,7 @@ class StreamLog(Log[GroupEntry]):
         return self.replica.stream.config.compression is Compression.S2 and self._segments.has_uncompressed()
 
     def _size_max(self) -> int:
-        return max(SEGMENT_MIN, _CHECKPOINTS * self._checkpoint_size)
+        return max(SEGMENT_MIN, _CHECKPOINTS * self._checkpoint_size) + self._overhead
 
     def _has_waste(self) -> bool:
         """Return whether there is unused disk space that should be reclaimed."""
@@ -374,24 +388,38 @@ class StreamLog(Log[GroupEntry]):
         self._segments.flush()
 
     def _overwrite(self) -> None:
-        """Overwrite the securely deleted messages. If a restart would replay them, write a checkpoint first."""
+        """Erase the securely deleted messages, after making sure that a restart needs none of their records."""
         erased, self._erased = self._erased, []
-        if self._sparse:  # Compaction may have left copies of the moved messages.
-            self._empty(1 << 60)
-        if self._has_moved or any(location >> SEGMENT_SHIFT == self._segments.number for location in erased):
+        stream, usage = self.replica.stream, self._segments.usage
+        is_simple = len(erased) == 1 and not usage.is_erasing and not usage.strays()
+        for message in erased:
+            is_simple = condemn(self.body_store, message) and is_simple
+        # A restart replays the newest segment, and in some streams that replay reads older messages.
+        is_replayed = any(number == self._segments.number for number, _, _ in usage.strays())
+        needs_checkpoint = is_replayed or stream.derives_bodies() or stream.config is not self._checkpoint_config
+        if needs_checkpoint or not is_simple:
+            usage.is_erasing = True
+            compaction.merge_small_segments(stream.store, usage)
             self.checkpoint()
-        for location in erased:
-            self.body_store.erase(location)
-        self._segments.remove_copies()
+        self._segments.disk.sync_now()
+        erase_strays(stream.store, self.body_store)
+        if needs_checkpoint or not is_simple:
+            self.checkpoint()  # A damaged checkpoint falls back to the previous one, which must not need them either.
+            self._segments.remove_unused()
 
     def checkpoint(self) -> None:
         """Start a new segment that begins with a checkpoint of the current state."""
+        segments, stream = self._segments, self.replica.stream
         if not self._sparse and not self._states_due:
-            self._sparse, self._emptied_to = self._segments.usage.sparse(), 0
-        self._has_moved = False
+            self._sparse, self._emptied_to = segments.usage.sparse(), 0
+        paging.save_all(stream.store)
+        segments.usage.note_end(segments.number, segments.next_index, stream.store.last_seq)
+        segments.advance()
         checkpoint = self.replica.index()
-        self._checkpoint_size, self._checkpoint_index = len(checkpoint), self._segments.next_index
-        self._segments.roll(checkpoint)
+        self._checkpoint_size, self._checkpoint_index = len(checkpoint), segments.next_index
+        segments.roll(checkpoint)
+        self._checkpoint_config, self._overhead = stream.config, segments.size - len(checkpoint)
+        segments.usage.note_ids(segments.number, stream.id_seqs())
 
     def shorten_replay(self) -> None:
         """Write a checkpoint if the next start would have many entries to replay. Call this at shutdown."""
@@ -401,7 +429,6 @@ class StreamLog(Log[GroupEntry]):
 
     def _empty(self, most: int) -> None:
         """Move up to ``most`` messages out of the segment that is being compacted, so that it can be deleted."""
-        self._has_moved = True
         try:
             self._emptied_to = compaction.empty_segment(self.replica.stream.store, self._sparse, self._emptied_to, most)
         except LostBodyError:  # Part of the index is damaged, which the next startup reports.
@@ -425,6 +452,15 @@ class StreamLog(Log[GroupEntry]):
     def end(self) -> None:
         """Stop accepting and writing entries, because the stream was deleted."""
         self._ended = True
+
+
+def _last_seq_after(found: Opened, position: int) -> Seq | None:
+    """Return the stream's last sequence after the entry at ``position`` was first applied, or None if it is unknown."""
+    if position + 1 == len(found.entries):
+        return None
+    (index, data, _), (next_index, next_data, _) = found.entries[position : position + 2]
+    after: Seq = MARK.unpack_from(next_data)[0]
+    return after if next_index == index + 1 or data[:MARK_SIZE] == next_data[:MARK_SIZE] else None
 
 
 def _messages(seqs: list[Seq]) -> str:

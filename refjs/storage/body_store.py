@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 from abc import ABC, abstractmethod
-from typing import Final
+from collections.abc import Callable
+from struct import Struct
+from typing import Final, NamedTuple, final
 
 SEGMENT_SHIFT: Final = 40
 """The number of low bits of a disk location that hold the offset within a segment file.
@@ -12,6 +14,19 @@ The remaining high bits of a disk location hold the number of the segment file.
 """
 REDUNDANT: Final = b"\xff\xff\xff\xff"
 """The prefix of a blob that is stored twice for redundancy. Compression never puts two such blobs into one block."""
+LABEL: Final = Struct("<QqII")
+"""The label of a body in a record of its own: its sequence, timestamp, subject checksum and header size."""
+
+
+@final
+class Survivor(NamedTuple):
+    """A message that was found in a record, without the index. A label gives only the checksum of the ``subject``."""
+
+    location: int
+    size: int
+    header_size: int
+    ts: int
+    subject: bytes | int
 
 
 class LostBodyError(Exception):
@@ -29,22 +44,40 @@ class BodyStore(ABC):
 
     In strict mode, ``LostBodyError`` propagates to the code that applies the log entry.
     """
+    is_shared: bool = False
+    """Whether other servers have the same messages, so that this server can fetch what its disk has lost."""
+
+    @property
+    def needs_labels(self) -> bool:
+        """Whether ``put`` and ``copy`` need a label for each message, because only this server has the messages."""
+        return False
 
     @abstractmethod
-    def put(self, data: bytes, origin: int = 0) -> int:
+    def put(self, data: bytes, origin: int = 0, label: bytes = b"") -> int:
         """Store ``data`` and return its location.
 
-        If ``data`` is a modified copy of another record on disk, ``origin`` is the location of the original record.
-        Securely erasing a modified copy also erases the original record.
+        If ``data`` is a copy of part of another record, ``origin`` is the location of that record. A secure delete
+        erases both. ``label`` identifies the message, so that a lost index page can be rebuilt.
         """
 
     def put_all(self, pieces: list[bytes]) -> list[int]:
         """Store each blob separately, and return the locations of the blobs."""
         return [self.put(data) for data in pieces]
 
-    def copy(self, offset: int) -> int:
+    def copy(self, offset: int, label: bytes = b"") -> int:
         """Store the blob at ``offset`` again, and return the new location. May raise ``LostBodyError``."""
-        return self.put(self.read(offset))
+        return self.put(self.read(offset), 0, label)
+
+    def add_stray(self, offset: int) -> None:  # noqa: B027 - only files need a secure delete
+        """Record that the record at ``offset`` holds message data that the index does not refer to."""
+
+    def read_combined(self, offset: int, other: int) -> bytes:
+        """Return a blob whose two copies are damaged in different places. Raise ``LostBodyError`` if that fails."""
+        raise LostBodyError("both copies of an index page are damaged")
+
+    def find_survivors(self, lowest: int, highest: int, is_wanted: Callable[[int], bool]) -> dict[int, Survivor]:
+        """Read the segments from ``lowest`` to ``highest``, and return the wanted messages in them by sequence."""
+        return {}
 
     @abstractmethod
     def read(self, offset: int) -> bytes:

@@ -52,6 +52,7 @@ _NOT_A_RECORD: Final = 0
 
 _Names: TypeAlias = list[str]
 _Numbers: TypeAlias = list[int]
+_Patches: TypeAlias = list[tuple[int, bytes]]
 
 
 @final
@@ -67,7 +68,7 @@ class _Table:
 class Compression:
     """The progress of compressing the first ``size`` bytes of the file ``name``.
 
-    The records start at offset ``begin`` and have the given ``salt``. ``segment`` is the number with which the records
+    The records start at offset ``begin`` and have the given ``salt``. ``segment`` is the serial with which the records
     are encrypted, or 0 for a Raft log. A record whose data starts with ``apart`` gets an uncompressed block of its own.
     """
 
@@ -297,6 +298,17 @@ class CompressedDisk:
         """Overwrite the bytes at offset ``at`` in the file ``name`` with ``data``."""
         self._uncompress(name)
         self._disk.overwrite(name, at, data)
+
+    def overwrite_all(self, name: str, patches: _Patches) -> None:
+        """Overwrite several ranges of a file. If the file is compressed, their old data is never written again."""
+        if name in self._tables:
+            content = bytearray(self.read(name))
+            for at, data in patches:
+                content[at : at + len(data)] = data
+            self.replace(name, bytes(content))
+        else:
+            for at, data in patches:
+                self.overwrite(name, at, data)
 
     def truncate(self, name: str, size: int) -> None:
         """Truncate the file ``name`` to ``size`` bytes."""

@@ -60,7 +60,7 @@ class Log(ABC, Generic[E]):
         return True
 
     def limits_rows(self) -> bool:
-        """Return whether an entry of consecutive publishes must stay small, because bodies are read from the entry."""
+        """Return whether an entry of consecutive publishes must stay small, because damage loses all of them."""
         return False
 
     def hands_over(self) -> bool:
@@ -69,6 +69,9 @@ class Log(ABC, Generic[E]):
 
     def erase(self, message: StoredMessage) -> None:
         """Overwrite a removed message on disk before any response is sent (STR-MDEL-001)."""
+
+    def note_applied(self, index: int, before: int, after: int) -> None:
+        """Record that the entry ``index`` has changed the stream's last sequence from ``before`` to ``after``."""
 
     def take_snapshot(self) -> bytes | None:
         """Return the snapshot to restore before applying the entries from ``take_committed``, or None.

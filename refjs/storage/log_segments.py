@@ -17,7 +17,7 @@ from refjs.storage.cipher import Cipher, WrongKey
 from refjs.storage.codec import CorruptData, Reader
 from refjs.storage.disk import Disk
 from refjs.storage.read_cache import NO_END, ReadCache
-from refjs.storage.segment_usage import SegmentUsage
+from refjs.storage.segment_usage import NOTHING, SegmentUsage
 from refjs.storage.write_ahead_log import RECORD, Wal
 
 IN_ENTRY: Final = 1 << (SEGMENT_SHIFT - 1)
@@ -36,6 +36,12 @@ def offset_in_file(location: int, begin: int) -> int:
     return begin + ((location & (IN_ENTRY - 1)) >> ENTRY_SHIFT) if location & IN_ENTRY else location & _OFFSET
 
 
+def entry_location(record: int, begin: int) -> int:
+    """Return the location through which the bodies in the record at ``record`` are referenced, if they can be."""
+    at = (record & _OFFSET) - begin
+    return record if at >= _RECORDS_MAX else record & ~_OFFSET | IN_ENTRY | at << ENTRY_SHIFT
+
+
 @final
 class LogSegments:
     """Reads entries and bodies from the current Raft log file and from the log files that have become segments."""
@@ -44,6 +50,8 @@ class LogSegments:
         """Read from ``disk``. ``name`` maps a segment number to a file name."""
         self.number = 0
         """The segment number that is reserved for the current log file."""
+        self.id_seqs = NOTHING
+        """The sequences of the messages whose IDs are in the checkpoint at the start of the current log file."""
         self._name = name
         self._cipher = cipher
         self._log: Wal | None = None
@@ -63,6 +71,11 @@ class LogSegments:
     def reserve(self, number: int) -> None:
         """Reserve the segment ``number`` for the next log file that is referenced."""
         self.number, self._log = number, None
+
+    @property
+    def is_referenced(self) -> bool:
+        """Whether any location refers to the current log file."""
+        return self._log is not None
 
     def abandon(self) -> None:
         """Let Raft discard the current log file, because the replica that referred to it is being replaced."""
@@ -86,12 +99,11 @@ class LogSegments:
             self._log, self._generation = log, log.generation
             log.keep_as = self._name(self.number)
             usage.add_log(self.number, log.begin, log.salt)
+            usage.note_ids(self.number, self.id_seqs)
         elif log.generation != self._generation:  # A snapshot from the leader is about to replace the replica.
             return 0
         self._end = log.offset_of(index + 1)
-        if at - log.begin >= _RECORDS_MAX:
-            return self.number << SEGMENT_SHIFT | at
-        return self.number << SEGMENT_SHIFT | IN_ENTRY | (at - log.begin) << ENTRY_SHIFT
+        return entry_location(self.number << SEGMENT_SHIFT | at, log.begin)
 
     def complete(self, index: int, usage: SegmentUsage) -> int:
         """Turn the current log file, up to the entry ``index``, into a segment. The next fsync makes it durable.
@@ -121,7 +133,7 @@ class LogSegments:
         if not index or not begin:
             raise LostBodyError(f"{self._file(number)} has no entry at byte {at}")
         try:
-            data = data if self._cipher is None else self._cipher.open(data, RECORD)
+            data = self.decrypt(data)
         except WrongKey as error:
             raise LostBodyError(f"{self._file(number)}: {error}") from error
         if len(data) <= _CACHED_SIZE:
@@ -129,6 +141,10 @@ class LogSegments:
                 del self._entries[next(iter(self._entries))]
             self._entries[number, at] = data
         return data
+
+    def decrypt(self, data: bytes) -> bytes:
+        """Return the plain content of a log record. Raise ``WrongKey`` if it cannot be decrypted."""
+        return data if self._cipher is None else self._cipher.open(data, RECORD)
 
     def body(self, location: int, usage: SegmentUsage) -> bytes:
         """Return the message body at ``location``. Raise ``LostBodyError`` if the Raft entry is damaged."""

@@ -15,6 +15,7 @@ write would lose acknowledged data.
 
 from __future__ import annotations
 
+import re
 from bisect import bisect_left, bisect_right
 from struct import Struct
 from typing import Final, final
@@ -32,12 +33,16 @@ _crc32: Final = crc32  # Compiled code accesses a ``Final`` name directly, but h
 _pack_frame: Final = _FRAME.pack
 _unpack_checked: Final = _CHECKED.unpack_from
 _CLOSE: Final = b"\xa5"
+_FRAME_LIKE: Final = re.compile(rb"(?s).{10}\0\0(?!\0{8})")
+"""Matches at a record whose number is below 2**48. The two checksums that follow the number are not both zero."""
 _CLOSE_BYTE: Final = 0xA5
 _FRAME_END: Final = 16
 """The size of ``_FRAME``, which compiled code would otherwise look up for each record."""
 FRAME_SIZE: Final = _FRAME.size + _CHECK_SIZE
 OVERHEAD: Final = FRAME_SIZE + len(_CLOSE)
 """The number of bytes that a record occupies in addition to its data."""
+_COMBINED_MAX: Final = 8
+"""The number of differing bytes up to which two copies are combined. Each doubles the chance of a false match."""
 TORN: Final = -1
 BAD_FRAME: Final = -2
 UNSALTED: Final = 0
@@ -150,6 +155,20 @@ def length(head: bytes, salt: int) -> int:
     return size
 
 
+def combine(head: bytes, one: bytes, other: bytes) -> bytes | None:
+    """Return the data for the record header ``head`` from two damaged copies, or None if they differ too much."""
+    if len(one) != len(other):
+        return None
+    differing = [at for at, byte in enumerate(one) if byte != other[at]]
+    checksum, data = _FRAME.unpack_from(head)[2], bytearray(one)
+    for choice in range(1 << len(differing)) if len(differing) <= _COMBINED_MAX else ():
+        for bit, at in enumerate(differing):
+            data[at] = other[at] if choice >> bit & 1 else one[at]
+        if _crc32(data) == checksum:
+            return bytes(data)
+    return None
+
+
 def next_record(data: bytes, at: int, written: int, salt: int) -> int:
     """Return the offset of the next intact record at or after ``at``, or ``written`` if there is none."""
     while at < written:
@@ -157,10 +176,11 @@ def next_record(data: bytes, at: int, written: int, salt: int) -> int:
             found = look(data, at, written, salt)
             if found.size >= 0 and not found.problem:
                 return at
-        mark = data.find(_CLOSE, at, written)
-        if mark < 0:
+        # The end marker of the previous record may be damaged too, so search for anything that looks like a frame.
+        frame = _FRAME_LIKE.search(data, at + 1, written)
+        if frame is None:
             break
-        at = mark + 1
+        at = frame.start()
     return written
 
 

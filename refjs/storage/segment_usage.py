@@ -1,4 +1,8 @@
-"""Tracks how much of each completed segment file is still in use, and decides when the file can be deleted."""
+"""Tracks how much of each completed segment file is still in use, and decides when the file can be deleted.
+
+It also tracks where a secure delete must look for copies of a message. A *stray* record is an unused record that may
+hold the same data as a stored message: a refused or repeated publish, or the old record of a message that was moved.
+"""
 
 from __future__ import annotations
 
@@ -12,11 +16,22 @@ _SPARSE: Final = 2
 _WASTED: Final = 4
 """Reclaiming disk space is worthwhile if the unused bytes exceed ``1 / _WASTED`` of the bytes in use."""
 _UNKNOWN: Final = 1 << 60
+_SMALL: Final = 1 << 20
+"""Segments with fewer bytes in use are merged, because each secure delete starts new ones."""
+_MERGED_MIN: Final = 3
+_TINY: Final = 16 << 10
+"""Segments with fewer bytes in use are merged whatever the size of the other small segments."""
+_FIELDS_BEFORE_6: Final = 7
+"""The maximum number of integers that describe a segment in store formats 1 to 5."""
+_ERASING: Final = 0
+"""The number of a pseudo-segment whose presence in a checkpoint means that a secure delete may be unfinished."""
+EVERYTHING: Final = (1, (1 << 64) - 1)
+NOTHING: Final = (0, 0)
 
 
 @final
 class _Use:
-    __slots__ = ("begin", "is_kept", "salt", "size", "used", "was_dead")
+    __slots__ = ("begin", "end", "id_seqs", "is_kept", "salt", "size", "strays", "used", "was_dead")
 
     def __init__(self) -> None:
         self.size = 0
@@ -30,6 +45,12 @@ class _Use:
         """The offset of the first record if the segment is a Raft log file, or else 0."""
         self.salt = 0
         """The salt of the records if the segment is a Raft log file."""
+        self.strays = NOTHING
+        """The file offsets of the first and the last stray record."""
+        self.id_seqs = NOTHING
+        """The first and last sequence of the messages whose ``Nats-Msg-Id`` may be in the segment's checkpoint."""
+        self.end = NOTHING
+        """The next entry's index and the stream's last sequence at the end of a standalone stream's segment."""
 
     def is_dead(self) -> bool:
         return self.size > 0 and self.used == 0 and not self.is_kept
@@ -52,6 +73,10 @@ class SegmentUsage:
         """The number of bytes that have become unused since the wasted space was last calculated."""
         self._used_then = 0
         """The number of bytes that were in use when the wasted space was last calculated."""
+        self.is_erasing = False
+        """Whether a secure delete has removed a message, and the stray records have not been overwritten yet."""
+        self._is_pinned = False
+        """Whether unused segments must be kept, because a snapshot that is being sent still reads from them."""
 
     def __contains__(self, number: int) -> bool:
         return number in self._uses
@@ -84,6 +109,48 @@ class SegmentUsage:
         self.claim(number << SEGMENT_SHIFT, 0)
         self._uses[number].is_kept = True
 
+    def add_strays(self, number: int, first: int, last: int) -> None:
+        """Record that a segment may have stray records that start between the offsets ``first`` and ``last``."""
+        use = self._uses.get(number)
+        if use is not None:
+            known = use.strays
+            use.strays = (min(known[0], first), max(known[1], last)) if known[1] else (first, last)
+
+    def strays(self) -> list[tuple[int, int, int]]:
+        """Return the number of each segment that has stray records, with the offsets of the first and the last."""
+        return [(number, use.strays[0], use.strays[1]) for number, use in self._uses.items() if use.strays[1]]
+
+    def forget_strays(self, number: int) -> None:
+        """Record that the stray records of a segment have been overwritten."""
+        self._uses[number].strays = NOTHING
+
+    def note_ids(self, number: int, seqs: tuple[int, int]) -> None:
+        """Record the first and last sequence of the messages whose IDs are in the checkpoint of a segment."""
+        self.claim(number << SEGMENT_SHIFT, 0)
+        self._uses[number].id_seqs = seqs
+
+    def note_end(self, number: int, next_index: int, last_seq: int) -> None:
+        """Record where the log and the stream stand at the end of a segment."""
+        self.claim(number << SEGMENT_SHIFT, 0)
+        self._uses[number].end = next_index, last_seq
+
+    def end_of(self, number: int) -> tuple[int, int]:
+        """Return what ``note_end`` has recorded, or zeros."""
+        return self._uses[number].end
+
+    def add_strays_everywhere(self) -> None:
+        """Record that any unused record may be a stray, because a damaged copy no longer names its original."""
+        for use in self._uses.values():
+            use.strays = EVERYTHING
+
+    def condemn_checkpoints(self, first: int, last: int) -> bool:
+        """Mark as stray each checkpoint that may hold the ID of one of these messages. Return whether there is any."""
+        numbers = [number for number, use in self._uses.items() if use.id_seqs[0] <= last and first <= use.id_seqs[1]]
+        for number in numbers:
+            self._uses[number].id_seqs = NOTHING
+            self.add_strays(number, 1, 1)
+        return len(numbers) > 0
+
     def add_log(self, number: int, begin: int, salt: int) -> None:
         """Record that the segment ``number`` is a Raft log file whose records start at offset ``begin``."""
         self.claim(number << SEGMENT_SHIFT, 0)
@@ -109,14 +176,18 @@ class SegmentUsage:
         """Complete a segment, and find the segments that can now be deleted. Call this once for each checkpoint."""
         self.complete(number, size)
         for known, use in list(self._uses.items()):
-            if use.is_dead() and use.was_dead:
+            if use.is_dead() and use.was_dead and not self._is_pinned:
                 self._dead.append(known)
                 del self._uses[known]
             use.was_dead = use.is_dead()
 
-    def drop_unused(self, newest: int) -> None:
-        """Mark every unused segment before ``newest`` for deletion, without waiting for more checkpoints."""
-        dead = [number for number, use in self._uses.items() if use.is_dead() and number < newest]
+    def reopen(self, number: int) -> None:
+        """Record that more data will be appended to a segment."""
+        self._uses[number].size = 0
+
+    def drop_unused(self, kept: int) -> None:
+        """Mark every unused segment except ``kept`` for deletion, without waiting for more checkpoints."""
+        dead = [number for number in self._uses if self.is_deletable(number) and number != kept]
         for number in dead:
             del self._uses[number]
         self._dead += dead
@@ -125,6 +196,18 @@ class SegmentUsage:
         """Return whether no data in the segment ``number`` is in use."""
         use = self._uses.get(number)
         return use is None or use.used == 0
+
+    def is_deletable(self, number: int) -> bool:
+        """Return whether ``drop_unused`` may mark the segment ``number`` for deletion."""
+        return self._uses[number].is_dead() and not self._is_pinned
+
+    def pin(self) -> None:
+        """Keep all segments until ``unpin``."""
+        self._is_pinned = True
+
+    def unpin(self) -> None:
+        """Allow segments to be deleted again."""
+        self._is_pinned, self.released = False, _UNKNOWN
 
     def has_dead(self) -> bool:
         """Return whether any segments are marked for deletion."""
@@ -158,6 +241,20 @@ class SegmentUsage:
         """Return the numbers of all segments that are worth compacting."""
         return [number for number, use in self._uses.items() if use.is_sparse()]
 
+    def small(self) -> list[int]:
+        """Return the small segments that are worth merging.
+
+        A segment is included only if it is not much larger than the smaller ones together. Each message is therefore
+        moved a logarithmic number of times.
+        """
+        chosen, total = list[int](), 0
+        candidates = [(use.used, number) for number, use in self._uses.items() if use.size and not use.is_kept]
+        for used, number in sorted(candidates):
+            if 0 < used < min(_SMALL, 2 * total + _TINY):
+                chosen.append(number)
+                total += used
+        return chosen if len(chosen) >= _MERGED_MIN else []
+
     def is_wasteful(self, least: int) -> bool:
         """Return whether unused and mostly unused segments waste enough disk space to justify compaction.
 
@@ -189,17 +286,24 @@ class SegmentUsage:
 
     def write(self, writer: Writer) -> None:
         """Encode the size and the bytes in use of every segment into ``writer``."""
-        writer.u64(len(self._uses))
+        writer.u64(len(self._uses) + self.is_erasing)
         for number, use in self._uses.items():
-            layout = [use.begin, use.salt] if use.begin else []
-            writer.u64s([number, use.size, use.used, int(use.is_kept), int(use.was_dead), *layout])
+            fields = [number, use.size, use.used, int(use.is_kept), int(use.was_dead), use.begin, use.salt]
+            writer.u64s([*fields, *use.strays, *use.id_seqs, *use.end])
+        if self.is_erasing:
+            writer.u64s([_ERASING])
 
     def read(self, reader: Reader) -> None:
         """Load the usage counts that ``write`` encoded."""
-        self._uses, self.released = {}, _UNKNOWN
+        self._uses, self.released, self.is_erasing = {}, _UNKNOWN, False
         for _ in range(reader.count()):
-            number, size, used, is_kept, was_dead, *layout = reader.u64s()
-            use = self._uses[number] = _Use()
-            if layout:
-                use.begin, use.salt = layout
-            use.size, use.used, use.is_kept, use.was_dead = size, used, is_kept == 1, was_dead == 1
+            fields = reader.u64s()
+            if fields == [_ERASING]:
+                self.is_erasing = True
+                continue
+            if len(fields) <= _FIELDS_BEFORE_6:  # Earlier formats did not record where copies of a message may be.
+                fields += [0] * (_FIELDS_BEFORE_6 - len(fields)) + [*EVERYTHING, *EVERYTHING, *NOTHING]
+            use = self._uses[fields[0]] = _Use()
+            use.size, use.used, use.is_kept, use.was_dead = fields[1], fields[2], fields[3] == 1, fields[4] == 1
+            use.begin, use.salt = fields[5], fields[6]
+            use.strays, use.id_seqs, use.end = (fields[7], fields[8]), (fields[9], fields[10]), (fields[11], fields[12])

@@ -5,7 +5,8 @@ Recovery therefore needs to replay only the newest segment file. An older segmen
 (``storage.segment_usage``). The second-newest segment file is also kept, in case the newest checkpoint is damaged.
 
 In each segment file, the checkpoint is followed by records (``storage.records``). A record is either a log entry, which
-has an index, or a *loose record*, which has no index and is found only by its location on disk.
+has an index, or a *loose record*, which has no index and is found only by its location on disk. Loose records can also
+precede the checkpoint. They hold the second copies of index pages, whose first copies are in earlier files.
 
 A completed segment file can be compressed (``storage.compressed_disk``), which does not change any location. In a
 replica's body store, most segment files are earlier Raft log files (``storage.log_segments``).
@@ -31,13 +32,14 @@ from refjs.storage.cipher import Cipher, WrongKey
 from refjs.storage.codec import CorruptData, Reader, Writer
 from refjs.storage.compressed_disk import CONTEXT, CompressedDisk, Compression
 from refjs.storage.disk import Disk, Unreadable
-from refjs.storage.log_segments import IN_ENTRY, LogSegments, offset_in_file
+from refjs.storage.log_segments import LogSegments, offset_in_file
 from refjs.storage.read_cache import ReadCache
 from refjs.storage.records import (
     FRAME_SIZE,
     OVERHEAD,
     TORN,
     UNSALTED,
+    combine,
     find_record,
     length,
     look,
@@ -49,15 +51,19 @@ from refjs.storage.records import (
     shifted,
     written_size,
 )
-from refjs.storage.segment_usage import SegmentUsage
+from refjs.storage.segment_names import SegmentNames
+from refjs.storage.segment_usage import EVERYTHING, SegmentUsage
 
-VERSION: Final = 2
-"""The format version of a segment file. The checksums of version 1 have no salt."""
+VERSION: Final = 3
+"""The format version of a segment file. Since version 3, the checkpoint follows records and ends with its size."""
+_SALTED: Final = 2
+"""The first version whose checksums have a salt."""
 _MAGIC: Final = b"rjsg"
-# magic, version, encrypted flag, segment number, first index, checkpoint length, checkpoint checksum
+# magic, version, encrypted flag, serial, first index, size up to the end of the checkpoint, checkpoint checksum
 _HEADER: Final = Struct("<4sHHQQQI")
 _CHECK: Final = Struct("<I")
-_HEADER_SIZE: Final = _HEADER.size + _CHECK.size
+HEADER_SIZE: Final = _HEADER.size + _CHECK.size
+_SIZE: Final = Struct("<Q")
 _OFFSET: Final = (1 << SEGMENT_SHIFT) - 1
 _COMPRESSED_MIN: Final = 16 << 10
 """The size in bytes below which compressing a segment would free too few disk blocks."""
@@ -101,7 +107,7 @@ class Opened:
 
 @final
 class Segments:
-    """The segment files ``<directory>/<number>.seg``. Call ``open`` once, before the first ``roll``.
+    """The segment files in ``directory`` (``storage.segment_names``). Call ``open`` once, before the first ``roll``.
 
     Every method may raise ``DiskError``, except for ``append`` and ``put``, which only buffer data.
     """
@@ -115,24 +121,29 @@ class Segments:
         """The size of the segment that is being written, including buffered data."""
         self.salt = UNSALTED
         """The salt of the segment that is being written, which is ``UNSALTED`` if an earlier format began it."""
-        self._disk = disk if isinstance(disk, CompressedDisk) else CompressedDisk(disk, cipher)
+        self.disk = disk if isinstance(disk, CompressedDisk) else CompressedDisk(disk, cipher)
+        self.names = SegmentNames(directory)
         self._directory = directory
+        self.former = 0
+        """The number of the segment that holds the second-newest checkpoint, or 0 beside a log."""
+        self._is_advanced = False
+        """Whether ``advance`` has started a segment whose header and checkpoint ``roll`` has not written yet."""
         self._cipher = cipher
         self._gathered: list[bytes] = []
         self._locations: list[int] = []
         """The file offsets of the buffered records, computed on demand when a buffered record is read."""
         self._written = 0
-        self._named = 0, ""
-        """The number and the name of the file that was written last."""
-        self._windows = ReadCache(self._disk, self.name)
+        self._file = ""
+        """The file name of the segment that is being written."""
+        self._windows = ReadCache(self.disk, self.name)
         self._salts: dict[int, int] = {}
-        self.logs = LogSegments(self._disk, self.name, cipher)
+        self.logs = LogSegments(self.disk, self.name, cipher)
         self._uncompressed: dict[int, None] = {}
         """The completed segments that may not be compressed yet, oldest first."""
 
     def name(self, number: int) -> str:
         """Return the file name of the segment ``number``."""
-        return f"{self._directory}/{number:08d}.seg"
+        return self.names.name(number)
 
     def _salt_of(self, number: int) -> int:
         salt = self._salts.get(number)
@@ -144,8 +155,21 @@ class Segments:
         """Return the salt with which the segment file that starts with ``data`` was written."""
         salt = self._salt_of(number)
         if _has_header(data):
-            return salt if _HEADER.unpack_from(data)[1] >= VERSION else UNSALTED
-        return salt if next_record(data, _HEADER_SIZE, len(data), salt) < len(data) else UNSALTED
+            return salt if _HEADER.unpack_from(data)[1] >= _SALTED else UNSALTED
+        return salt if next_record(data, HEADER_SIZE, len(data), salt) < len(data) else UNSALTED
+
+    def layout(self, number: int) -> tuple[int, int]:
+        """Return the offset of the first record after a segment's checkpoint, and the salt of the records.
+
+        If the header is damaged, the offset is that of the header's end.
+        """
+        begin, salt = self.usage.log_layout(number)
+        if begin:
+            return begin, salt
+        head = self.disk.read_part(self.name(number), 0, HEADER_SIZE)
+        if _has_header(head):
+            return HEADER_SIZE + _HEADER.unpack_from(head)[5], self._salt_in(number, head)
+        return HEADER_SIZE, self._salt_in(number, self.disk.read(self.name(number)))
 
     # -- opening ------------------------------------------------------------------------------------------------
 
@@ -154,45 +178,45 @@ class Segments:
 
         If the log was written with a different key, raise ``WrongKey`` without changing any file.
         """
-        numbers = self._numbers()
+        numbers = self.names.find(self.disk)
         found = Opened()
         after: list[tuple[int, bytes, int]] = []
-        for number in reversed(numbers):
-            self.number = max(self.number, number)
-            data = self._disk.read(self.name(number))
+        for position, number in reversed(list(enumerate(numbers))):
+            data = self.disk.read(self.name(number))
             begin, problem = self._read_checkpoint(number, data, found)
-            if not problem and self._outlives_former(number):
-                problem = f"the checkpoint refers to data in {self.name(number - 1)} that was never synced"
+            self.former = numbers[position - 1] if position else 0
+            if not problem and self._is_cut_short(self.former):
+                problem = f"the checkpoint refers to data in {self.name(self.former)} that was never synced"
                 self.usage, self.next_index, found.checkpoint, found.first_index = SegmentUsage(), 1, b"", 1
             if problem and written_size(data) <= begin:  # The checkpoint was never completely written.
                 found.torn_bytes += len(data)
                 found.unwritten.append(self.name(number))
-                self._disk.remove(self.name(number))
+                self._remove(number)
                 continue
             after.append((number, data, begin))
             if not problem:
-                self._remove_unknown(numbers, number)
+                self._remove_unknown(numbers[:position])
                 break
             found.holes.append(Hole(self.name(number), 0, begin, 2, 1, problem))
         for number, data, begin in reversed(after):
+            if self.number:
+                self.usage.complete(self.number, self.size)
+            self.number, self._file = number, self.name(number)
             self._read_records(number, data, begin, found)
         found.is_new = not after
-        if after:  # Append to the newest segment file that recovery did not remove.
-            self.number = after[0][0]
-        self._uncompressed = dict.fromkeys([number for number in numbers if number < self.number])
+        self._uncompressed = dict.fromkeys([number for number in numbers if self.usage.size(number)])
         return found
 
-    def _outlives_former(self, number: int) -> bool:
-        """Return whether a segment's checkpoint reached the disk although the end of the previous segment did not."""
-        former, size = self.name(number - 1), dict(self.usage.in_use()).get(number - 1, 0)
+    def _is_cut_short(self, number: int) -> bool:
+        """Return whether a segment that holds live data exists, but lacks its end."""
+        name, size = self.name(number), 0 if self.usage.is_unused(number) else self.usage.size(number)
+        if self.disk.is_compressed(name):  # A file is fsynced before it is compressed, so this would be damage.
+            return False
         try:
-            is_there = size > 0 and len(self._disk.read_part(former, 0, 1)) > 0
-            return is_there and not self._disk.read_part(former, size - 1, 1)
+            is_there = size > 0 and len(self.disk.read_part(name, 0, 1)) > 0
+            return is_there and not self.disk.read_part(name, size - 1, 1)
         except Unreadable:
             return False
-
-    def _numbers(self) -> list[int]:
-        return [int(name[-12:-4]) for name in self._disk.list(f"{self._directory}/") if name.endswith(".seg")]
 
     def resume(self, usage: Reader | None, *, beside_log: bool = False) -> None:
         """Start a new segment, for a caller that stores its checkpoint elsewhere, such as in a Raft snapshot.
@@ -207,53 +231,61 @@ class Segments:
         self.usage, self._gathered, self._locations = SegmentUsage(), [], []
         if usage is not None:
             self.usage.read(usage)
-        numbers = self._numbers()
-        self.number = max([self.number, *numbers, *self.usage.used()])
-        self._remove_unknown(numbers, self.number + 1)
+        numbers = self.names.find(self.disk)
+        self.names.skip_to(max(self.usage.used(), default=0))
+        self._remove_unknown(numbers)
         self._uncompressed = dict.fromkeys([number for number in numbers if number in self.usage])
         for number in self._uncompressed:
             self.trim(number)
         self._forget()
         self.logs.abandon()
-        self._begin(b"", beside_log=beside_log)
+        self.logs.reserve(0)
+        self.number = 0
+        self.roll(b"", beside_log=beside_log)
 
     def trim(self, number: int) -> None:
-        """Cut off the entries that were copied to the next Raft log file, if the segment is an earlier log file.
+        """Cut off the data that was appended to a segment after the checkpoint had recorded its size.
 
-        Call ``trim`` only after the log file has been replaced, because the segment is the same file until then.
+        In an earlier log file, that data is the entries that were copied to the next log file. Call ``trim`` only after
+        the log file has been replaced, because the segment is the same file until then.
         """
         name, size = self.name(number), self.usage.size(number)
-        if not size or not self.usage.log_layout(number)[0] or self._disk.is_compressed(name):
+        if not size or self.disk.is_compressed(name):
             return
         with suppress(Unreadable):  # ``check`` reports the file.
-            if self._disk.read_part(name, size, 1):
-                self._disk.truncate(name, size)
+            if self.disk.read_part(name, size, 1):
+                self.disk.truncate(name, size)
 
     def _forget(self) -> None:
         self._windows.forget()
         self.logs.forget()
         self._salts = {}
 
-    def check(self) -> str:
-        """Verify the older segments that hold live data. Return the first problem found, or an empty string."""
+    def find_damage(self) -> dict[int, str]:
+        """Verify the older segments that hold live data. Return the first problem in each damaged segment."""
+        damage: dict[int, str] = {}
         for number, size in self.usage.in_use():
             try:
                 problem = self._check(number, size)
             except Unreadable as error:
-                return str(error)
+                problem = str(error)
             if problem:
-                return problem
-        return ""
+                damage[number] = problem
+        return damage
+
+    def check(self) -> str:
+        """Verify the older segments that hold live data. Return the first problem found, or an empty string."""
+        return next(iter(self.find_damage().values()), "")
 
     def _check(self, number: int, size: int) -> str:
         name = self.name(number)
-        if self._disk.is_compressed(name):
-            return self._disk.check(name, size)
-        data, (at, salt) = self._disk.read(name), self.usage.log_layout(number)
+        if self.disk.is_compressed(name):
+            return self.disk.check(name, size)
+        data, (at, salt) = self.disk.read(name), self.usage.log_layout(number)
         if not at:
             if not _has_header(data):  # Without the header, the length of the checkpoint is unknown.
                 return f"{name} is damaged at byte 0"
-            at, salt = _HEADER_SIZE + _HEADER.unpack_from(data)[5], self._salt_in(number, data)
+            at, salt = HEADER_SIZE + _HEADER.unpack_from(data)[5], self._salt_in(number, data)
         while at < size:
             record = look(data, at, len(data), salt)
             if record.size < 0 or record.problem:
@@ -271,9 +303,9 @@ class Segments:
         for number, size in self.usage.in_use():
             name = self.name(number)
             try:
-                if self._disk.read_part(name, size - 1, 1):
+                if self.disk.read_part(name, size - 1, 1):
                     continue
-                left = len(self._disk.read(name))
+                left = len(self.disk.read(name))
             except Unreadable:  # The error is reported when a message in this segment is requested.
                 continue
             short.append((number, f"{name} has {left} of its {size} bytes" if left else f"{name} is missing or empty"))
@@ -282,19 +314,22 @@ class Segments:
     def _read_checkpoint(self, number: int, data: bytes, found: Opened) -> tuple[int, str]:
         """Load the checkpoint of a segment. Return the offset of its first record and any problem found."""
         if not _has_header(data):
-            return _HEADER_SIZE, "the header fails its checksum"
+            return HEADER_SIZE, "the header fails its checksum"
         magic, version, is_sealed, itself, first_index, length, checksum = _HEADER.unpack_from(data)
-        begin = _HEADER_SIZE + length
-        if magic != _MAGIC or itself != number:
+        begin = HEADER_SIZE + length
+        if magic != _MAGIC or itself != self.names.serial(number):
             return begin, "the file is not a segment of this log"
         if version > VERSION:
             raise WrongKey(f"{self.name(number)} is from a later version (format {version}, supported: {VERSION})")
         if bool(is_sealed) != (self._cipher is not None):
             raise WrongKey(f"{self.name(number)} is {'' if is_sealed else 'not '}encrypted")
-        if number == 1:  # The first segment has no checkpoint.
+        if itself == 1:  # The first segment has no checkpoint.
             return begin, ""
-        checkpoint = data[_HEADER_SIZE:begin]
-        if len(checkpoint) != length or crc32(checkpoint, self._salt_in(number, data)) != checksum:
+        checkpoint = data[HEADER_SIZE:begin]
+        if version == VERSION and len(checkpoint) == length >= _SIZE.size:
+            start = length - _SIZE.size - _SIZE.unpack_from(checkpoint, length - _SIZE.size)[0]
+            checkpoint = checkpoint[start : -_SIZE.size] if start >= 0 else b""
+        if len(data) < begin or crc32(checkpoint, self._salt_in(number, data)) != checksum:
             return begin, "the checkpoint fails its checksum"
         reader = Reader(self._open_sealed(checkpoint, number, 0))
         try:
@@ -308,6 +343,7 @@ class Segments:
     def _read_records(self, number: int, data: bytes, at: int, found: Opened) -> None:
         name, written, whole = self.name(number), written_size(data), _has_header(data)
         salt = self.salt = self._salt_in(number, data)
+        self.usage.note_ids(number, EVERYTHING)
         if not whole:  # The file header is damaged, so the checkpoint's length is unknown. Scan for the first record.
             at = max(at, find_record(data, self.next_index, at, written, salt))
         while at < len(data):
@@ -331,13 +367,16 @@ class Segments:
                 content = self._open_sealed(data[begin : begin + record.size], number, at)
                 found.entries.append((record.number, content, location))
                 self.next_index = record.number + 1
+            else:  # The checkpoint does not refer to this record, and the replay will write it again.
+                self.usage.add_strays(number, at, at)
             at += record.size + OVERHEAD
         if at < len(data) and whole:
             found.torn_bytes += len(data) - at
-            self._disk.truncate(name, at)
+            self.disk.truncate(name, at)
         self.size = self._written = at
         if not whole:
             self.usage.keep(number)
+            self.usage.add_strays(number, *EVERYTHING)
 
     def _index_at(self, data: bytes, at: int, written: int) -> int:
         """Return the index of the first entry at or after the offset ``at``, or 1 if there is none."""
@@ -350,11 +389,17 @@ class Segments:
             at += record.size + OVERHEAD
         return 1
 
-    def _remove_unknown(self, numbers: list[int], newest: int) -> None:
-        """Remove the unused segments before ``newest``, which remain if the server stopped before deleting them."""
+    def _remove_unknown(self, numbers: list[int]) -> None:
+        """Remove the unused segments among ``numbers``, which remain if the server stopped before deleting them."""
         for number in numbers:
-            if number < newest and number not in self.usage:
-                self._disk.remove(self.name(number))
+            if number not in self.usage:
+                self._remove(number)
+
+    def _remove(self, number: int) -> None:
+        self.disk.remove(self.name(number))
+        self.names.release(number)
+        self._uncompressed.pop(number, None)
+        self._forget()
 
     # -- writing ------------------------------------------------------------------------------------------------
 
@@ -381,7 +426,7 @@ class Segments:
     def _gather(self, index: int, data: bytes) -> int:
         at = self.size
         if self._cipher is not None:
-            data = self._cipher.seal(data, CONTEXT.pack(self.number, at))
+            data = self._cipher.seal(data, CONTEXT.pack(self.names.serial(self.number), at))
         record = pack(index, data, shifted(self.salt, at))
         self._gathered.append(record)
         self.size = at + len(record)
@@ -396,45 +441,74 @@ class Segments:
         """Write the buffered records to disk."""
         if self._gathered:
             gathered, self._gathered, self._locations = self._gathered, [], []
-            if self._named[0] != self.number:
-                self._named = self.number, self.name(self.number)
-            self._disk.append(self._named[1], b"".join(gathered))
+            self.disk.append(self._file, b"".join(gathered))
             self._written = self.size
+
+    def advance(self) -> None:
+        """Complete the current segment, and put further records into the next one, which ``roll`` must then write."""
+        self.flush()
+        if self.number:
+            self.usage.close(self.number, self.size)
+            self._uncompressed[self.number] = None
+        self.former, self._is_advanced = self.number, True
+        self._allocate()
+
+    def _allocate(self) -> None:
+        self.number = self.names.allocate(self.usage)
+        self._file, self.salt = self.name(self.number), self._salt_of(self.number)
+        self.size = self._written = HEADER_SIZE
 
     def roll(self, checkpoint: bytes, *, beside_log: bool = False) -> None:
         """Start a new segment file with ``checkpoint``, which is the state after applying all entries so far.
 
         ``beside_log`` has the same meaning as for ``resume``.
         """
-        self.flush()
-        if self.number:
-            self.usage.close(self.number, self.size)
-            if beside_log:
-                self._uncompressed[self.logs.number] = None
-            self._uncompressed[self.number] = None
-        self._begin(checkpoint, beside_log=beside_log)
-
-    def _begin(self, checkpoint: bytes, *, beside_log: bool) -> None:
-        number = self.number + (2 if beside_log else 1)
-        content = b"" if number == 1 or beside_log else self._checkpoint(number, checkpoint)
-        salt = self._salt_of(number)
-        head = _HEADER.pack(
-            _MAGIC, VERSION, self._cipher is not None, number, self.next_index, len(content), crc32(content, salt)
-        )
-        data = b"".join((head, _CHECK.pack(crc32(head)), content))
         if beside_log:
-            self.logs.reserve(number - 1)
-            self._gathered, self._written = [data], 0
-        else:
-            self._disk.append(self.name(number), data)
-            self._written = len(data)
-        self.number, self.size, self.salt = number, len(data), salt
+            if self.logs.is_referenced:
+                self._uncompressed[self.logs.number] = None
+            else:
+                self.names.release(self.logs.number)
+            self.logs.reserve(self.names.allocate(self.usage))
+        if not self._is_advanced:
+            self.advance()
+        self._is_advanced = False
+        if beside_log:
+            self._gathered, self._written, self.former = [self._header(0, b"")], 0, 0
+            return
+        content = b"" if self.names.serial(self.number) == 1 else self._checkpoint(checkpoint)
+        before = b"".join([*self._gathered, content, _SIZE.pack(len(content)) if content else b""])
+        self._gathered, self._locations = [], []
+        self.disk.append(self._file, self._header(len(before), content) + before)
+        self.size = self._written = HEADER_SIZE + len(before)
 
-    def _checkpoint(self, number: int, state: bytes) -> bytes:
+    def split(self) -> None:
+        """Continue in a new file without a checkpoint. Use this only beside a log (see ``resume``)."""
+        self.flush()
+        self.usage.complete(self.number, self.size)
+        self._uncompressed[self.number] = None
+        self._allocate()
+        self._gathered, self._written = [self._header(0, b"")], 0
+
+    def write_usage(self, writer: Writer) -> None:
+        """Encode the usage counts for ``resume``, which will treat the current segment as complete."""
+        if self.usage.is_unused(self.number):
+            self.usage.write(writer)
+            return
+        self.flush()
+        self.usage.complete(self.number, self.size)
+        self.usage.write(writer)
+        self.usage.reopen(self.number)
+
+    def _header(self, size: int, checkpoint: bytes) -> bytes:
+        serial, is_sealed = self.names.serial(self.number), self._cipher is not None
+        head = _HEADER.pack(_MAGIC, VERSION, is_sealed, serial, self.next_index, size, crc32(checkpoint, self.salt))
+        return head + _CHECK.pack(crc32(head))
+
+    def _checkpoint(self, state: bytes) -> bytes:
         writer = Writer()
         self.usage.write(writer)
-        content = writer.done() + state
-        return content if self._cipher is None else self._cipher.seal(content, CONTEXT.pack(number, 0))
+        content, context = writer.done() + state, CONTEXT.pack(self.names.serial(self.number), 0)
+        return content if self._cipher is None else self._cipher.seal(content, context)
 
     def clean(self, among: list[int] | None = None) -> None:
         """Remove the segment files that are marked for deletion.
@@ -443,15 +517,20 @@ class Segments:
         written during the fsync, set ``among`` to the segments that were marked for deletion when the fsync began.
         """
         for number in self.usage.take_dead(among):
-            self._disk.remove(self.name(number))
-            self._uncompressed.pop(number, None)
-            self._forget()
+            self._remove(number)
+
+    def remove_unused(self) -> None:
+        """Delete the unused segment files now. They may still hold copies of moved messages."""
+        self.usage.drop_unused(self.former)
+        if self.usage.has_dead():
+            self.disk.sync_now()
+            self.clean()
 
     # -- compressing --------------------------------------------------------------------------------------------
 
     def has_uncompressed(self) -> bool:
         """Return whether ``compress`` has work to do."""
-        return len(self._uncompressed) > 0 or self._disk.job is not None
+        return len(self._uncompressed) > 0 or self.disk.job is not None
 
     def compress(self, apart: bytes) -> None:
         """Do one step of compressing the completed segments. A record that starts with ``apart`` stays uncompressed.
@@ -459,27 +538,27 @@ class Segments:
         A damaged segment is left as it is. Its damage is reported when a message in it is read.
         """
         try:
-            while self._disk.job is None and self._uncompressed:
+            while self.disk.job is None and self._uncompressed:
                 number = next(iter(self._uncompressed))
                 del self._uncompressed[number]
-                self._disk.job = self._compression(number, apart)
-            if self._disk.job is not None:
-                self._disk.compress()
+                self.disk.job = self._compression(number, apart)
+            if self.disk.job is not None:
+                self.disk.compress()
         except (CorruptData, Unreadable):
-            self._disk.abandon()
+            self.disk.abandon()
 
     def _compression(self, number: int, apart: bytes) -> Compression | None:
         """Return the job that compresses a segment, or None if the segment is not worth compressing."""
         name, size, layout = self.name(number), self.usage.size(number), self.usage.log_layout(number)
-        if size < _COMPRESSED_MIN or self.usage.is_unused(number) or self._disk.is_compressed(name):
+        if size < _COMPRESSED_MIN or self.usage.is_unused(number) or self.disk.is_compressed(name):
             return None
         if layout[0]:
             return Compression(name, size, layout, 0, apart)
-        head = self._disk.read_part(name, 0, _HEADER_SIZE)
+        head = self.disk.read_part(name, 0, HEADER_SIZE)
         if not _has_header(head) or not self._salt_in(number, head):
             return None  # The index pages of earlier formats cannot be recognised, so both copies could share a block.
-        begin = _HEADER_SIZE + _HEADER.unpack_from(head)[5]
-        return Compression(name, size, (begin, self._salt_of(number)), number, apart)
+        begin = HEADER_SIZE + _HEADER.unpack_from(head)[5]
+        return Compression(name, size, (begin, self._salt_of(number)), self.names.serial(number), apart)
 
     # -- reading ------------------------------------------------------------------------------------------------
 
@@ -498,6 +577,24 @@ class Segments:
             raise LostBodyError(f"{self.name(number)} is damaged at byte {at}")
         return record.number, self._open_sealed(data[FRAME_SIZE : FRAME_SIZE + record.size], number, at)
 
+    def read_combined(self, location: int, other: int) -> bytes:
+        """Return the data of two loose records that were equal, by taking each differing byte from one of them.
+
+        Raise ``LostBodyError`` if no choice matches the checksum. Encrypted records are never equal.
+        """
+        positions = [(each >> SEGMENT_SHIFT, each & _OFFSET) for each in (location, other)]
+        with suppress(Unreadable):
+            for number, at in positions if self._cipher is None else ():
+                frame = self.disk.read_part(self.name(number), at, FRAME_SIZE)
+                size = length(frame, shifted(self._salt_of(number), at))
+                copies = [
+                    self.disk.read_part(self.name(each), begin + FRAME_SIZE, max(size, 0)) for each, begin in positions
+                ]
+                data = combine(frame, copies[0], copies[1]) if size > 0 else None
+                if data is not None:
+                    return data
+        raise LostBodyError(f"{self.name(positions[0][0])} is damaged at byte {positions[0][1]}, and so is its copy")
+
     def _find_gathered(self, at: int) -> bytes:
         """Return the buffered record that will be written at offset ``at``, or empty bytes if there is none."""
         locations, gathered = self._locations, self._gathered
@@ -509,45 +606,52 @@ class Segments:
         return gathered[found] if found < len(locations) and locations[found] == at else b""
 
     def _open_sealed(self, data: bytes, number: int, at: int) -> bytes:
-        return data if self._cipher is None else self._cipher.open(data, CONTEXT.pack(number, at))
+        return data if self._cipher is None else self._cipher.open(data, CONTEXT.pack(self.names.serial(number), at))
+
+    def records(self, number: int) -> list[tuple[int, int, bytes]]:
+        """Return the location, the index and the data of every intact record after a segment's checkpoint."""
+        try:
+            data, (at, salt) = self.disk.read(self.name(number)), self.layout(number)
+        except Unreadable:
+            return []
+        found: list[tuple[int, int, bytes]] = []
+        is_log = self.usage.log_layout(number)[0] > 0
+        while (at := next_record(data, at, len(data), salt)) < len(data):
+            record = look(data, at, len(data), salt)
+            content = data[at + FRAME_SIZE : at + FRAME_SIZE + record.size]
+            with suppress(WrongKey):  # An erased record is not encrypted.
+                content = self.logs.decrypt(content) if is_log else self._open_sealed(content, number, at)
+                found.append((number << SEGMENT_SHIFT | at, record.number, content))
+            at += record.size + OVERHEAD
+        return found
 
     # -- erasing ------------------------------------------------------------------------------------------------
 
-    def erase(self, location: int) -> None:
-        """Overwrite the record at ``location`` with zeros.
-
-        A record in the newest segment cannot be erased, because the newest segment is replayed at the next startup.
-        """
+    def add_stray(self, location: int) -> None:
+        """Record that the record at ``location`` may hold a copy of a message that a secure delete must erase."""
         number = location >> SEGMENT_SHIFT
-        assert number < self.number, "a record in the newest segment cannot be erased, because a restart replays it"
-        name, (begin, salt) = self.name(number), self.usage.log_layout(number)
-        if location & IN_ENTRY and not begin:  # The segment is no longer in use, so ``remove_copies`` deletes it.
-            return
-        at = offset_in_file(location, begin)
-        head = self._disk.read_part(name, at, FRAME_SIZE)
-        for each in (shifted(salt or self._salt_of(number), at), UNSALTED):
-            size = length(head, each)
-            if size > 0:
-                # A damaged entry must stay damaged, because other messages in it could not be moved to safety.
-                is_damaged = begin > 0 and not self._is_intact(name, at, size, each)
-                self._disk.overwrite(name, at, bytes(size + OVERHEAD) if is_damaged else pack(0, bytes(size), each))
-                self._uncompressed[number] = None
-                self._forget()
-                return
+        if number == self.number:
+            self.usage.claim(location, 0)
+        at = offset_in_file(location, self.usage.log_layout(number)[0])
+        self.usage.add_strays(number, at, at)
 
-    def _is_intact(self, name: str, at: int, size: int, salt: int) -> bool:
-        data = self._disk.read_part(name, at, size + OVERHEAD)
-        found = look(data, 0, len(data), salt)
-        return found.size >= 0 and not found.problem
+    def is_erased(self, location: int) -> bool:
+        """Return whether the record at ``location`` has been overwritten with zeros, or its file is gone."""
+        number = location >> SEGMENT_SHIFT
+        try:
+            index, data = self._windows.record(number, location & _OFFSET, self._salt_of(number))
+        except LostBodyError:
+            return number not in self.usage
+        return index == 0 and not written_size(data)
 
-    def remove_copies(self) -> None:
-        """Delete compacted segment files immediately, because they still hold copies of the moved messages."""
-        self.usage.drop_unused(self.number - 1)
-        if self.usage.has_dead():
-            self._disk.sync_now()
-            self.clean()
+    def overwrite(self, number: int, patches: list[tuple[int, bytes]]) -> None:
+        """Overwrite ranges of a completed segment. Each patch has a file offset and the new data."""
+        assert number != self.number, "the newest segment cannot be overwritten, because a restart replays it"
+        self.disk.overwrite_all(self.name(number), patches)
+        self._uncompressed[number] = None
+        self._forget()
 
 
 def _has_header(data: bytes) -> bool:
     """Return whether ``data`` begins with an intact segment header."""
-    return len(data) >= _HEADER_SIZE and crc32(data[: _HEADER.size]) == number_at(data, _HEADER.size)
+    return len(data) >= HEADER_SIZE and crc32(data[: _HEADER.size]) == number_at(data, _HEADER.size)

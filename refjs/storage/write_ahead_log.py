@@ -27,6 +27,7 @@ are not encrypted.
 
 from __future__ import annotations
 
+from contextlib import suppress
 from struct import Struct
 from typing import Final, NamedTuple, final
 from zlib import crc32
@@ -63,7 +64,7 @@ _MAGIC_APART: Final = b"rjwa"
 """The magic of a log file whose checkpoint is in another file."""
 _HEADER: Final = Struct("<4sIQQI")  # magic, version, first index, checkpoint length, checkpoint checksum
 _CHECK: Final = Struct("<I")
-_HEADER_SIZE: Final = _HEADER.size + _CHECK.size
+HEADER_SIZE: Final = _HEADER.size + _CHECK.size
 _ASIDE: Final = ".damaged"
 RECORD: Final = b"entry"
 """The associated data with which every record is encrypted."""
@@ -109,7 +110,7 @@ def _read_head(data: bytes, log: str) -> _Head | str:
 
     Raise ``WrongKey`` if the file has a later format, so that the file is not mistaken for a damaged one.
     """
-    if len(data) < _HEADER_SIZE or crc32(data[: _HEADER.size]) != number_at(data, _HEADER.size):
+    if len(data) < HEADER_SIZE or crc32(data[: _HEADER.size]) != number_at(data, _HEADER.size):
         return "the header does not check"
     magic, version, first_index, length, checksum = _HEADER.unpack_from(data)
     if magic not in {_MAGIC, _MAGIC_APART} or version < _UNGUARDED:
@@ -118,7 +119,7 @@ def _read_head(data: bytes, log: str) -> _Head | str:
         raise WrongKey(f"{log} was written by a later version (format {version}, supported: {VERSION})")
     guarded = guard_size(length) if length and version > _UNGUARDED else 0
     salt = _salt(log, first_index) if version == VERSION else UNSALTED
-    return _Head(first_index, _HEADER_SIZE + guarded, length, checksum, salt, magic == _MAGIC_APART)
+    return _Head(first_index, HEADER_SIZE + guarded, length, checksum, salt, magic == _MAGIC_APART)
 
 
 @final
@@ -273,20 +274,45 @@ class Wal:
         known = before.records[: head.first_index - before.first_index]
         if not known or before.first_index + len(known) != head.first_index:
             return None
-        self.damage, self.first_index, self._size = None, head.first_index, head.begin + head.length
-        self.salt = head.salt
-        after = self._read_records(data, b"")
-        first_index, checkpoint, records = before.first_index, before.checkpoint, known + after.records
+        self.first_index, self._size, self.salt = head.first_index, head.begin + head.length, head.salt
+        return self._recover_after(data, (before.first_index, before.checkpoint, known), "the previous log file")
+
+    def recover_with(self, first_index: int, checkpoint: bytes) -> Recovery | None:
+        """Recover a log whose header or checkpoint is lost, given a copy of them.
+
+        Return None if the file belongs to another checkpoint, as far as that can be told.
+        """
+        data, salt = self._readable(self.name), self.salt_for(first_index)
+        head, at = _read_head(data, self._log), next_record(data, 0, written_size(data), salt)
+        is_found = at < written_size(data)
+        if (not is_found and not checkpoint) if isinstance(head, str) else head.salt != salt:
+            return None
+        self.first_index, self.salt = first_index, salt
+        if isinstance(head, str):  # Without an intact record, any number of entries may be lost.
+            self._size = at if is_found else 0
+        else:
+            self._size = head.begin + head.length
+        return self._recover_after(data, (first_index, checkpoint, []), "its copy" if checkpoint else "the records")
+
+    def _recover_after(self, data: bytes, beginning: tuple[int, bytes, list[bytes]], source: str) -> Recovery:
+        """Read the records from the offset ``_size``, and put them after ``beginning``, which came from ``source``."""
+        self.damage, self._offsets = None, []
+        after, (first_index, checkpoint, known) = self._read_records(data, b""), beginning
+        records = known + after.records
         self.first_index, self._offsets, self._size = first_index, [], 0
         self._beginning = first_index, checkpoint, records
         if after.damage is None:
             # Setting ``damage`` makes ``reset`` preserve the damaged file.
-            self.damage = Damage(self.name, 0, head.first_index, _BAD_CHECKPOINT)
+            self.damage = Damage(self.name, 0, first_index + len(known), _BAD_CHECKPOINT)
             self.reset(first_index, checkpoint, records)
-        repaired = f"{self.name}: the damaged checkpoint was rebuilt from the previous log file"
+        repaired = f"{self.name}: the damaged checkpoint was rebuilt from {source}"
         return Recovery(
             first_index, checkpoint, records, after.damage, after.torn_bytes, missing=False, repaired=repaired
         )
+
+    def salt_for(self, first_index: int) -> int:
+        """Return the salt of the version of this log's file that starts at ``first_index``."""
+        return _salt(self._log, first_index)
 
     def _read_header(self, data: bytes) -> str:
         """Read the header and the checkpoint. Return a description of any problem, or an empty string."""
@@ -320,9 +346,9 @@ class Wal:
         """
         if len(checkpoint) == head.length and crc32(checkpoint, head.salt) == head.checksum:
             return checkpoint
-        if len(checkpoint) != head.length or head.begin == _HEADER_SIZE:
+        if len(checkpoint) != head.length or head.begin == HEADER_SIZE:
             return None
-        repaired = repair(checkpoint, self._disk.read_part(self.name, _HEADER_SIZE, head.begin - _HEADER_SIZE))
+        repaired = repair(checkpoint, self._disk.read_part(self.name, HEADER_SIZE, head.begin - HEADER_SIZE))
         if crc32(repaired, head.salt) != head.checksum:
             return None
         self._disk.overwrite(self.name, head.begin, repaired)
@@ -331,7 +357,7 @@ class Wal:
 
     def read_checkpoint(self) -> bytes:
         """Read the current checkpoint from the file. Raise ``DiskError`` if the checkpoint is damaged."""
-        head = _read_head(self._disk.read_part(self.name, 0, _HEADER_SIZE), self._log)
+        head = _read_head(self._disk.read_part(self.name, 0, HEADER_SIZE), self._log)
         if isinstance(head, str):
             raise DiskError(f"{self.name}: {head}")
         checkpoint = self._checkpoint_in(head, self._disk.read_part(self.name, head.begin, head.length))
@@ -367,7 +393,7 @@ class Wal:
         if not isinstance(head, str):
             return head.salt
         salt = _salt(self._log, _HEADER.unpack_from(data.ljust(_HEADER.size, b"\0"))[2])
-        return salt if next_record(data, _HEADER_SIZE, len(data), salt) < len(data) else UNSALTED
+        return salt if next_record(data, HEADER_SIZE, len(data), salt) < len(data) else UNSALTED
 
     def last_found(self) -> int:
         """Return the highest record index in this log or in the preserved copy of its damaged file."""
@@ -381,6 +407,27 @@ class Wal:
             at = next_record(data, at + found.size + OVERHEAD, written, salt)
         return last
 
+    def read_damaged_copy(self) -> tuple[dict[int, bytes], int, bool, int]:
+        """Return the readable records of the saved copy of the damaged file, by index.
+
+        Also return the number of damaged bytes, whether the file ends with an intact record, and the records' salt.
+        """
+        data, records = self._readable(f"{self.name}{_ASIDE}"), dict[int, bytes]()
+        head, written = _read_head(data, self._log), written_size(data)
+        end, salt = (0, self.salt) if isinstance(head, str) else (head.begin + head.length, head.salt)
+        damaged = 0
+        while (at := next_record(data, end, written, salt)) < written:
+            found = look(data, at, written, salt)
+            with suppress(WrongKey):  # The copy is not rewritten when the key changes.
+                records[found.number] = self._opened(data[at + FRAME_SIZE : at + FRAME_SIZE + found.size], RECORD)
+            damaged, end = damaged + at - end, at + found.size + OVERHEAD
+        return records, damaged + max(written - end, 0), 0 < written <= end, salt
+
+    def remove_damaged_copy(self) -> None:
+        """Delete the saved copy of a damaged file, if there is one."""
+        if self._disk.list(f"{self.name}{_ASIDE}"):
+            self._disk.remove(f"{self.name}{_ASIDE}")
+
     def remains(self) -> tuple[bytes, list[bytes]]:
         """Return the intact prefix of a damaged checkpoint, and the readable records that follow the checkpoint.
 
@@ -389,10 +436,10 @@ class Wal:
         """
         data = self._readable(f"{self.name}{_ASIDE}")
         head = _read_head(data, self._log)
-        if isinstance(head, str) or head.begin == _HEADER_SIZE or head.is_apart or self._cipher is not None:
+        if isinstance(head, str) or head.begin == HEADER_SIZE or head.is_apart or self._cipher is not None:
             return b"", []
         end, written = head.begin + head.length, written_size(data)
-        guarded = data[_HEADER_SIZE : head.begin]
+        guarded = data[HEADER_SIZE : head.begin]
         checkpoint = repair(data[head.begin : end].ljust(head.length, b"\0"), guarded)
         records: list[bytes] = []
         while end < written:

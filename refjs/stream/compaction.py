@@ -8,9 +8,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.storage.body_store import SEGMENT_SHIFT, BodyStore, LostBodyError
-from refjs.stream.message_index import ROWS, MessageIndex
+from refjs.storage.body_store import LostBodyError
+from refjs.storage.segment_usage import SegmentUsage
+from refjs.stream.index_rebuild import label_of
+from refjs.stream.message_index import ROWS
 from refjs.stream.store import MessageStore
+from refjs.types.message import StoredMessage
 from refjs.types.units import Seq
 
 _PAGE_COST: Final = 16
@@ -32,9 +35,8 @@ def empty_segment(store: MessageStore, segment: int, start: Seq = 0, most: int =
     stops after about ``most`` messages, or an equivalent amount of work on index pages. Return the sequence at which
     the next call should start, or 0 if compaction of the segment is complete.
     """
-    pages, body_store = store.pages, store.body_store
+    pages = store.pages
     assert pages is not None
-    assert body_store is not None
     for number in pages.around(segment, start):
         if most <= 0:
             return max(number * ROWS, 1)
@@ -45,26 +47,43 @@ def empty_segment(store: MessageStore, segment: int, start: Seq = 0, most: int =
             if most <= 0:
                 return seq
             most -= 1
-            _move(pages, body_store, seq)
+            move_body(store, seq)
+        pages.narrow(number)
     return 0 if pages.forget_segment(segment, max(most // _PAGE_COST, 1)) else max(pages.end, 1)
 
 
-def empty_range(store: MessageStore, start: int, end: int) -> None:
-    """Move the bodies at the locations ``[start, end)`` of one segment."""
-    pages, body_store = store.pages, store.body_store
-    assert pages is not None
+def merge_small_segments(store: MessageStore, usage: SegmentUsage) -> None:
+    """Empty the small segments, if there are enough of them."""
+    for segment in usage.small():
+        empty_segment(store, segment)
+
+
+def move_body(store: MessageStore, seq: Seq) -> bool:
+    """Copy the body of a message on disk to the newest segment. Return False if the body cannot be read."""
+    body_store, message = store.body_store, store.must_get(seq)
     assert body_store is not None
-    seqs = [seq for number in pages.around(start >> SEGMENT_SHIFT) for seq in pages.located(number, start, end)]
-    for seq in seqs:
-        _move(pages, body_store, seq)
-
-
-def _move(pages: MessageIndex, body_store: BodyStore, seq: Seq) -> None:
-    row = pages.get(seq)
-    assert row is not None, "moving a message does not remove it"
     try:
-        location = body_store.copy(row.location)
+        location = body_store.copy(message.location, label_of(message, body_store))
     except LostBodyError:
-        return
-    body_store.release(row.location, row.size)
-    pages.move(seq, location)
+        if message.size:
+            return False
+        replace_body(store, seq, b"")
+    else:
+        _relocate(store, message, location)
+    return True
+
+
+def replace_body(store: MessageStore, seq: Seq, body: bytes | None) -> None:
+    """Store ``body`` in place of the unreadable body of a message on disk. None marks the body as missing."""
+    body_store, message = store.body_store, store.must_get(seq)
+    assert body_store is not None
+    _relocate(store, message, 0 if body is None else body_store.put(body, 0, label_of(message, body_store)))
+
+
+def _relocate(store: MessageStore, message: StoredMessage, location: int) -> None:
+    assert store.pages is not None
+    assert store.body_store is not None
+    if message.location:
+        store.body_store.release(message.location, message.size)
+        store.add_stray(message.location)
+    store.pages.move(message.seq, location)

@@ -11,11 +11,23 @@ from __future__ import annotations
 from collections import deque
 from typing import Final, final
 
-from refjs.storage.codec import Reader, Writer
+from refjs.storage.codec import Reader, Writer, digest
 from refjs.stream.encoded_ids import EncodedIds, KnownIds
 from refjs.types.units import Nanos, Seq
 
 _NEVER: Final[tuple[Nanos, Seq]] = (0, 0)
+_CONCEALED: Final = b"\r\n"
+"""The prefix of a hashed message ID. A header value cannot contain it."""
+
+
+def concealed(msg_id: bytes) -> bytes:
+    """Return the hash that stands for the ID of an erased message."""
+    return _CONCEALED + digest(msg_id)
+
+
+def is_concealed(msg_id: bytes) -> bool:
+    """Return whether ``msg_id`` is a result of ``concealed``."""
+    return msg_id.startswith(_CONCEALED)
 
 
 @final
@@ -29,7 +41,11 @@ class DuplicateWindow:
         """The message IDs, oldest first. Restoring a backup can leave the IDs unsorted until ``_put_in_order`` runs."""
         self._newest: Nanos = 0
         self._is_ordered = True
+        self._is_monotonic = True
+        """Whether the order of the timestamps is also the order of the sequences."""
         self._encoded = EncodedIds()
+        self._concealed_at: Nanos = 0
+        """The latest timestamp of a concealed ID. After its window has passed, lookups need no hashing."""
 
     def find(self, msg_id: bytes, now: Nanos) -> Seq:
         """Return the sequence of the message with the ID ``msg_id``, or 0 if the ID is unknown or expired at ``now``.
@@ -37,7 +53,27 @@ class DuplicateWindow:
         Looking up a message ID does not modify the duplicate window.
         """
         timestamp, seq = self._known.get(msg_id, _NEVER)
+        if now - timestamp >= self.window and self._concealed_at and now - self._concealed_at < self.window:
+            timestamp, seq = self._known.get(concealed(msg_id), _NEVER)
         return seq if now - timestamp < self.window else 0
+
+    def conceal(self, seq: Seq) -> bytes:
+        """Replace the ID of the message at ``seq`` with its hash. Return the ID, or empty bytes if it is not known."""
+        msg_id = next((each for each, known in self._known.items() if known[1] == seq), b"")
+        if not msg_id or is_concealed(msg_id):
+            return b""
+        hashed = concealed(msg_id)
+        if hashed in self._known:  # A longer window can keep an earlier use of the same ID.
+            self.ages.remove(hashed)
+        self._known[hashed] = self._known.pop(msg_id)
+        self.ages[self.ages.index(msg_id)] = hashed
+        self._concealed_at = max(self._concealed_at, self._known[hashed][0])
+        self._encoded.invalidate()
+        return msg_id
+
+    def lowest_seq(self) -> Seq:
+        """Return a lower bound on the sequences of the remembered messages. The window must not be empty."""
+        return self._known[self.ages[0]][1] if self._is_monotonic else 1
 
     def remember(self, msg_id: bytes, seq: Seq, now: Nanos) -> None:
         """Record that ``msg_id`` was stored at ``seq``, replacing any earlier record of that ID."""
@@ -45,7 +81,7 @@ class DuplicateWindow:
             self.ages.remove(msg_id)
             self._encoded.invalidate()
         if now < self._newest:
-            self._is_ordered = False
+            self._is_ordered = self._is_monotonic = False
         else:
             self._newest = now
         self._known[msg_id] = (now, seq)
@@ -80,10 +116,14 @@ class DuplicateWindow:
     @classmethod
     def read(cls, reader: Reader) -> DuplicateWindow:
         """Decode the duplicate window that ``write`` encoded."""
-        window = cls(reader.i64())
+        window, last = cls(reader.i64()), 0
         for _ in range(reader.count()):
             timestamp, msg_id, seq = reader.i64(), reader.blob(), reader.u64()
             window.remember(msg_id, seq, timestamp)
+            window._is_monotonic = window._is_monotonic and seq > last
+            last = seq
+            if is_concealed(msg_id):
+                window._concealed_at = max(window._concealed_at, timestamp)
         return window
 
     def check_invariants(self) -> None:

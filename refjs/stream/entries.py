@@ -85,14 +85,19 @@ class PurgeRange:
 
 @final
 class DeleteMessage:
-    """Remove the message at ``seq``. If ``erases`` is true, also overwrite the message on every disk (STR-MDEL-001)."""
+    """Remove the message at ``seq``. If ``erases`` is true, also overwrite the message on every disk (STR-MDEL-001).
 
-    __slots__ = ("erases", "seq", "timestamp")
+    With ``conceals_id``, the stream keeps only a hash of the message's ID. A leader may set that flag only together
+    with ``erases``, and only if every replica has ``Capability.CONCEALED_IDS``.
+    """
 
-    def __init__(self, seq: Seq, timestamp: Nanos = 0, *, erases: bool = False) -> None:
+    __slots__ = ("conceals_id", "erases", "seq", "timestamp")
+
+    def __init__(self, seq: Seq, timestamp: Nanos = 0, *, erases: bool = False, conceals_id: bool = False) -> None:
         self.seq = seq
         self.timestamp = timestamp
         self.erases = erases
+        self.conceals_id = conceals_id
 
 
 @final
@@ -187,6 +192,7 @@ _ERASE: Final = 9
 _PURGE_RANGE: Final = 10
 _TRIM_RANGE: Final = 11
 _TRIM_PER_SUBJECT: Final = 12
+_ERASE_WITH_ID: Final = 13
 
 
 def write_stream_entry(writer: Writer, entry: StreamEntry) -> None:
@@ -234,7 +240,7 @@ def _write_removal(writer: Writer, entry: Removal) -> None:
             writer.i64(entry.timestamp)
             writer.u64(entry.start)
         case DeleteMessage():
-            writer.u64(_ERASE if entry.erases else _DELETE)
+            writer.u64(_ERASE_WITH_ID if entry.conceals_id else _ERASE if entry.erases else _DELETE)
             writer.u64(entry.seq)
             writer.i64(entry.timestamp)
         case MessageLost():
@@ -315,8 +321,8 @@ def _read_removal(reader: Reader, kind: int) -> Removal:
     if kind == _PURGE_RANGE:
         subject, end, _unused, timestamp = reader.blob(), reader.u64(), reader.u64(), reader.i64()
         return PurgeRange(subject, reader.u64(), end, timestamp)
-    if kind in {_DELETE, _ERASE}:
-        return DeleteMessage(reader.u64(), reader.i64(), erases=kind == _ERASE)
+    if kind in {_DELETE, _ERASE, _ERASE_WITH_ID}:
+        return DeleteMessage(reader.u64(), reader.i64(), erases=kind != _DELETE, conceals_id=kind == _ERASE_WITH_ID)
     if kind == _MESSAGE_LOST:
         return MessageLost(reader.u64(), reader.i64())
     if kind == _TRIM_RANGE:

@@ -5,17 +5,19 @@ row also holds the sequences of the previous and next messages on the same subje
 
 An index page holds the rows of ``ROWS`` consecutive sequences in one byte array. Only a few index pages stay in memory.
 The index pages that are not in memory are stored in the same files as the message bodies, and are read back on demand.
-Each index page is written to disk twice, because losing the only copy would make about a thousand messages unreachable.
+Each index page is written to disk twice, and a checkpoint puts the second copy into another file than the first. If
+both copies are lost, ``stream.index_rebuild`` finds the messages in their records.
 """
 
 from __future__ import annotations
 
 from array import array
 from collections.abc import Iterator
+from contextlib import suppress
 from itertools import islice
 from struct import Struct
 from sys import byteorder
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from refjs.storage.body_store import REDUNDANT, SEGMENT_SHIFT, BodyStore, LostBodyError
 from refjs.storage.codec import Reader, Writer
@@ -23,6 +25,8 @@ from refjs.stream.page_encoding import decode_page, encode_page
 from refjs.types.message import StoredMessage
 from refjs.types.units import Nanos, Seq
 
+VERSION: Final = 4
+"""The format version of a checkpoint's index. Version 2 has columns, and version 4 lists absent and missing rows."""
 ROWS: Final = 1024
 _LOADED_MAX: Final = 64
 _DEFLATED_MIN: Final = 256
@@ -33,6 +37,10 @@ _APART: Final = 4096
 """The minimum distance in bytes between the two copies of a deflated page, which is the size of a disk block."""
 _EVICTED_SHARE: Final = 8
 """When a modified page is evicted, the modified pages in this oldest fraction of the cache are written with it."""
+_SEPARATED_MAX: Final = 8 << 20
+"""The maximum number of bytes of second copies that one checkpoint moves, which limits the cost after a migration."""
+UNKNOWN: Final = -1
+"""The value of ``LostPage.present`` if an earlier format did not record which messages a page has."""
 _FIELDS: Final = 7
 """The number of integers that describe one page in the saved index."""
 # The fields of an index row are the subject ID (0 if there is no message), the header size, the body size, the
@@ -62,10 +70,20 @@ class IndexRow:
 
 
 @final
+class LostPage(NamedTuple):
+    """What a checkpoint says about a page that cannot be read. ``present`` has one bit for each row with a message."""
+
+    number: int
+    present: int
+    lowest: int
+    highest: int
+
+
+@final
 class _Page:
     """The index rows of consecutive sequences. ``rows`` is empty while the page is not loaded into memory."""
 
-    __slots__ = ("changes", "count", "highest", "is_loaded", "location", "lowest", "rows", "size", "twin")
+    __slots__ = ("absent", "changes", "count", "highest", "is_loaded", "location", "lowest", "rows", "size", "twin")
 
     def __init__(self) -> None:
         self.rows = bytearray()
@@ -73,13 +91,33 @@ class _Page:
         self.changes = _FEW_CHANGES
         """The approximate number of changes that have not been written to disk."""
         self.count = 0
+        self.absent = 0
+        """One bit for each row without a message. It shows which messages exist without reading the page."""
         self.location = 0
         self.twin = 0
-        """The disk location of the redundant second copy of this index page."""
+        """The disk location of the second copy of this index page, or 0 if the next checkpoint writes it."""
         self.size = 0
         self.lowest = 0
-        """The lowest number of any segment file that may hold the body of a message in this index page."""
+        """The lowest number of any segment that may hold the body of a message in this page, or 0 if there is none."""
         self.highest = 0
+
+    def include(self, segment: int) -> None:
+        """Widen the bounds to ``segment``. A row without a body on disk has the segment 0, which is ignored."""
+        if segment:
+            self.lowest = min(self.lowest, segment) if self.lowest else segment
+            self.highest = max(self.highest, segment)
+
+    def present(self) -> int:
+        """Return one bit for each row that has a message."""
+        return ((1 << (self.count + self.absent.bit_count())) - 1) ^ self.absent
+
+    def survey(self) -> None:
+        """Recompute ``absent`` and the bounds from the loaded rows."""
+        chains, ends = _chains_in(self.rows, 0), _location_ends_in(self.rows)
+        self.absent = int("".join(["0" if chain else "1" for chain in reversed(chains)]), 2)
+        self.lowest = self.highest = 0
+        for end in {end for chain, end in zip(chains, ends, strict=True) if chain}:
+            self.include(end >> (SEGMENT_SHIFT - 32))
 
 
 @final
@@ -98,6 +136,9 @@ class MessageIndex:
         """An exclusive upper bound on the sequences of the messages in the index."""
         self.has_moved = False
         """Whether compaction has moved any message body from its original location."""
+        self.missing: dict[Seq, None] = {}
+        """The messages whose bodies this replica does not have. Their rows have the location 0."""
+        self._is_frozen = False
 
     def __contains__(self, seq: Seq) -> bool:
         page = self._pages.get(seq // ROWS)
@@ -135,6 +176,7 @@ class MessageIndex:
                 rows, above, last = self._rows(seq // ROWS, page), (seq // ROWS + 1) * ROWS, -1
             at = seq % ROWS * _ROW_SIZE
             if at > len(rows):
+                page.absent |= (1 << seq % ROWS) - (1 << len(rows) // _ROW_SIZE)
                 rows.extend(bytes(at - len(rows)))
             rows += _pack_row(
                 chain, message.header_size, message.size, message.ts, location, message.older_seq, message.newer_seq
@@ -142,8 +184,8 @@ class MessageIndex:
             page.count += 1
             segment = location >> SEGMENT_SHIFT
             if segment != last:
-                page.lowest = min(page.lowest, segment) if page.lowest else segment
-                page.highest, last = max(page.highest, segment), segment
+                page.include(segment)
+                last = segment
             self.end = seq + 1
         self.count += len(messages)
 
@@ -162,8 +204,11 @@ class MessageIndex:
         page = self._pages[number]
         page.count -= 1
         self.count -= 1
+        if self.missing:
+            self.missing.pop(seq, None)
         if page.count:
             _CHAIN.pack_into(self._rows(number, page), seq % ROWS * _ROW_SIZE, 0)
+            page.absent |= 1 << seq % ROWS
             page.changes += 1
             return
         del self._pages[number]
@@ -172,7 +217,7 @@ class MessageIndex:
 
     def clear(self) -> None:
         """Remove all index rows. The caller must free the disk space of the messages and index pages."""
-        self._pages, self._loaded, self.count = {}, {}, 0
+        self._pages, self._loaded, self.missing, self.count = {}, {}, {}, 0
 
     def link(self, seq: Seq, *, older: Seq | None = None, newer: Seq | None = None) -> None:
         """Set the sequence of the previous or next message on the same subject as ``seq``."""
@@ -282,10 +327,23 @@ class MessageIndex:
         chains = _chains_in(rows, 0)
         return [number * ROWS + at for at, each in enumerate(locations) if each >> shift == segment and chains[at]]
 
-    def located(self, number: int, start: int, end: int) -> list[Seq]:
-        """Return the sequences of the messages in index page ``number`` whose locations are in ``[start, end)``."""
-        rows = enumerate(_ROW.iter_unpack(self._rows(number, self._pages[number])), number * ROWS)
-        return [seq for seq, values in rows if start <= values[4] < end and values[0]]
+    def rows_in(self, segment: int, *, trusts_bounds: bool = True) -> list[tuple[Seq, int, int]]:
+        """Return the sequence, the location and the size of each message whose body is in the file ``segment``."""
+        found: list[tuple[Seq, int, int]] = []
+        for number in self.around(segment) if trusts_bounds else list(self._pages):
+            rows = enumerate(_ROW.iter_unpack(self._rows(number, self._pages[number])), number * ROWS)
+            found += [(seq, row[4], row[2]) for seq, row in rows if row[0] and row[4] >> SEGMENT_SHIFT == segment]
+        return found
+
+    def copies_in(self, segment: int) -> list[tuple[int, int]]:
+        """Return the location and the size of each copy of an index page in the file ``segment``."""
+        copies = [(location, page.size) for page in self._pages.values() for location in (page.location, page.twin)]
+        return [each for each in copies if each[0] >> SEGMENT_SHIFT == segment]
+
+    def presence(self, start: Seq, end: Seq, most: int) -> dict[int, int]:
+        """Return up to ``most`` pages that overlap ``[start, end)``, each with one bit for each row with a message."""
+        numbers = [number for number in self._pages if start // ROWS <= number and number * ROWS < end]
+        return {number: self._pages[number].present() for number in numbers[:most]}
 
     def all(self) -> Iterator[tuple[Seq, IndexRow]]:
         """Yield all index rows with their sequences. The caller may update rows with ``link`` while iterating."""
@@ -297,41 +355,85 @@ class MessageIndex:
         return [(seq, IndexRow(values)) for seq, values in rows if values[0]]
 
     def move(self, seq: Seq, location: int) -> None:
-        """Record that the body of ``seq`` has moved to ``location``."""
+        """Record that the body of ``seq`` has moved to ``location``, or that it is missing if ``location`` is 0."""
         self.has_moved = True
         self._write(seq, _LOCATION_AT, location)
-        page = self._pages[seq // ROWS]
-        page.highest = max(page.highest, location >> SEGMENT_SHIFT)
+        self._pages[seq // ROWS].include(location >> SEGMENT_SHIFT)
+        if location:
+            self.missing.pop(seq, None)
+        else:
+            self.missing[seq] = None
 
-    def drop_lost(self) -> list[Seq]:
-        """Drop each index page whose two disk copies are both unreadable, and return their first sequences."""
-        lost: list[int] = []
-        for number, page in self._pages.items():
+    def narrow(self, number: int) -> None:
+        """Make the segment bounds of the page ``number`` exact, after bodies have moved."""
+        self._rows(number, self._pages[number])
+        self._pages[number].survey()
+
+    def take_lost(self, *, is_old: bool) -> list[LostPage]:
+        """Read every page, and remove and return the pages whose copies are both unreadable.
+
+        ``is_old`` means that an earlier format saved the index. It lacks ``absent``, and 0.3.0 wrote wrong bounds.
+        """
+        lost: list[LostPage] = []
+        for number, page in list(self._pages.items()):
             try:
                 self._read(page)
+                self._check_twin(page)
+                if is_old:
+                    self.narrow(number)
+                elif page.changes:  # Only a loaded page is written again.
+                    self._rows(number, page)
             except LostBodyError:
-                lost.append(number)
-        for number in lost:
-            self.count -= self._pages.pop(number).count
-        return [number * ROWS for number in lost]
+                lost.append(
+                    LostPage(number, UNKNOWN if is_old else page.present(), page.lowest * (not is_old), page.highest)
+                )
+                self.count -= self._pages.pop(number).count
+        return lost
+
+    def _check_twin(self, page: _Page) -> None:
+        try:
+            self._body_store.read(page.twin)
+        except LostBodyError:
+            page.changes += _FEW_CHANGES
+
+    def insert_page(self, messages: list[StoredMessage], chains: list[int]) -> None:
+        """Add the rows of one rebuilt page, in the same way as ``add_all``. The caller must restore the links."""
+        end, self.end = self.end, 0
+        self.add_all(messages, chains)
+        self._pages, self.end = dict(sorted(self._pages.items(), key=_first)), end
 
     def forget_segment(self, segment: int, most: int) -> bool:
-        """Load the index pages that are stored in the file ``segment``, and mark them to be written elsewhere.
-
-        Each call loads at most ``most`` index pages. Return whether every index page in the segment file has been
-        marked for rewriting.
-        """
-        for number, page in self._pages.items():
-            if segment in (page.location >> SEGMENT_SHIFT, page.twin >> SEGMENT_SHIFT) and not page.changes:
-                if most == 0:
-                    return False
-                most -= 1
+        """Move the copies of at most ``most`` index pages out of the file ``segment``. Return whether none is left."""
+        for number, page in list(self._pages.items()):
+            if segment not in (page.location >> SEGMENT_SHIFT, page.twin >> SEGMENT_SHIFT):
+                continue
+            if most == 0:
+                return False
+            most -= 1
+            if page.is_loaded and page.changes:  # The copies on disk are out of date.
+                self._put([page])
+                continue
+            data = self._read(page)
+            if page.location >> SEGMENT_SHIFT == segment:
+                page.location = self._write_again(page.location, data)
+            if page.twin >> SEGMENT_SHIFT == segment:
+                page.twin = self._write_again(page.twin, data)
+            if page.changes:
                 self._rows(number, page)
-                page.changes += _FEW_CHANGES
-        for page in self._pages.values():
-            if page.lowest == segment:
-                page.lowest = min(segment + 1, page.highest)
         return True
+
+    def _write_again(self, location: int, data: bytes) -> int:
+        if location:
+            self._body_store.release(location, len(data))
+        return self._body_store.put(data)
+
+    def freeze(self) -> MessageIndex:
+        """Return a read-only copy of a saved index. The copy is valid while no segment is deleted or overwritten."""
+        writer, copy = Writer(), MessageIndex(self._body_store)
+        self._write_table(writer)
+        copy.read(Reader(writer.done()), version=VERSION)
+        copy._is_frozen = True
+        return copy
 
     # -- pages in the body store --------------------------------------------------------------------------------------
 
@@ -353,41 +455,49 @@ class MessageIndex:
         """Write a page if it has changed, and free the memory of its rows."""
         if page.changes >= _FEW_CHANGES:
             oldest = islice(self._loaded.values(), _LOADED_MAX // _EVICTED_SHARE)
-            self._put([page, *[each for each in oldest if each.changes >= _FEW_CHANGES]])
+            self._put([page, *[each for each in oldest if each.changes >= _FEW_CHANGES]], twice=True)
         elif page.changes:
-            self._put([page], deflate=False)
+            self._put([page], deflate=False, twice=True)
         page.is_loaded = False
         page.rows = bytearray()
 
-    def _put(self, pages: list[_Page], *, deflate: bool = True) -> None:
-        """Write two copies of each index page to disk.
+    def _put(self, pages: list[_Page], *, deflate: bool = True, twice: bool = False) -> None:
+        """Write index pages to disk.
 
-        The first copies of all pages are written before the second copies, so that one damaged disk region is unlikely
-        to destroy both copies of a page.
+        An evicted page is written ``twice``, so that it has a second copy until the next checkpoint. The first copies
+        of all pages are written before the second copies, so that one damaged disk block cannot destroy both.
         """
         large = [deflate and len(page.rows) >= _DEFLATED_MIN * _ROW_SIZE for page in pages]
         encoded = [encode_page(bytes(page.rows), _ROW_SIZE, deflate=large[at]) for at, page in enumerate(pages)]
         sizes = [len(data) for data in encoded]
         for at, page in enumerate(pages):
             self._release(page)
-            page.size, page.location = sizes[at], self._body_store.put(encoded[at])
+            page.size, page.location, page.twin, page.changes = sizes[at], self._body_store.put(encoded[at]), 0, 0
+        if not twice:
+            return
         if any(large) and sum(sizes) - max(sizes) < _APART:
             padding = REDUNDANT + bytes(_APART - sum(sizes) + max(sizes))
             self._body_store.release(self._body_store.put(padding), len(padding))
         for at, page in enumerate(pages):
-            page.twin, page.changes = self._body_store.put(encoded[at]), 0
+            page.twin = self._body_store.put(encoded[at])
 
     def _read(self, page: _Page) -> bytes:
         try:
             return self._body_store.read(page.location)
         except LostBodyError:
             # The first copy of the index page is unreadable, so rewrite the page later to restore two copies.
-            page.changes += _FEW_CHANGES
+            if not page.twin:
+                raise
+            page.changes += 0 if self._is_frozen else _FEW_CHANGES
+        try:
             return self._body_store.read(page.twin)
+        except LostBodyError:
+            return self._body_store.read_combined(page.location, page.twin)
 
     def _release(self, page: _Page) -> None:
         if page.location:
             self._body_store.release(page.location, page.size)
+        if page.twin:
             self._body_store.release(page.twin, page.size)
 
     def save(self, most: int) -> bool:
@@ -401,9 +511,26 @@ class MessageIndex:
         self._put(changed[:most])
         return True
 
-    def write(self, writer: Writer) -> None:
-        """Write the modified index pages to disk, and append the location of every index page to ``writer``."""
+    def save_all(self) -> None:
+        """Write the first copy of every modified index page to disk."""
         self._put([page for page in self._loaded.values() if page.changes])
+
+    def write(self, writer: Writer) -> None:
+        """Write the modified index pages to disk, and append the location of every index page to ``writer``.
+
+        If the body store has started a new file since ``save_all``, the two copies of each page are then in different
+        files.
+        """
+        self.save_all()
+        left = _SEPARATED_MAX
+        for page in self._pages.values():
+            if not page.twin or (left > 0 and page.twin >> SEGMENT_SHIFT == page.location >> SEGMENT_SHIFT):
+                left -= page.size
+                with suppress(LostBodyError):  # The page is rebuilt at the next start.
+                    page.twin = self._write_again(page.twin, self._read(page))
+        self._write_table(writer)
+
+    def _write_table(self, writer: Writer) -> None:
         writer.u64(self.end)
         pages = list(self._pages.values())
         writer.u64(len(pages))
@@ -414,18 +541,28 @@ class MessageIndex:
         writer.column([page.size for page in pages])
         writer.column([page.lowest for page in pages])
         writer.column([page.highest for page in pages])
+        writer.blobs([page.absent.to_bytes((page.absent.bit_length() + 7) // 8, "little") for page in pages])
+        writer.u64s(list(self.missing))
 
-    def read(self, reader: Reader, *, has_columns: bool) -> None:
+    def read(self, reader: Reader, *, version: int) -> None:
         """Load the disk locations of the index pages that ``write`` encoded. Each index page is read on demand."""
         self.end = reader.u64()
         count = reader.count()
-        columns = [reader.column(count) for _ in range(_FIELDS)] if has_columns else []
+        columns = [reader.column(count) for _ in range(_FIELDS)] if version > 1 else []
         for values in zip(*columns, strict=True) if columns else [reader.u64s() for _ in range(count)]:
             page = _Page()
             number, page.count, page.location, page.twin, page.size, page.lowest, page.highest = values
             page.is_loaded, page.changes = False, 0
             self._pages[number] = page
             self.count += page.count
+        if version >= VERSION:
+            for page, absent in zip(self._pages.values(), reader.blobs(), strict=True):
+                page.absent = int.from_bytes(absent, "little")
+            self.missing = dict.fromkeys(reader.u64s())
+
+
+def _first(item: tuple[int, _Page]) -> int:
+    return item[0]
 
 
 def _chains_in(rows: bytearray, first: int) -> list[int]:

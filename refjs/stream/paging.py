@@ -13,10 +13,11 @@ from typing import Final, TypeAlias
 from refjs.storage.body_store import BodyStore
 from refjs.storage.codec import CorruptData, Reader, Writer
 from refjs.stream.gaps import LONG_GAP
-from refjs.stream.message_index import MessageIndex
-from refjs.stream.store import CACHED_BYTES_MAX, CACHED_MAX, MessageStore, SubjectChain, size_of
+from refjs.stream.index_rebuild import label_of, rebuild_pages
+from refjs.stream.message_index import VERSION
+from refjs.stream.store import CACHED_BYTES_MAX, CACHED_MAX, MessageStore, SubjectChain
 from refjs.types.message import StoredMessage
-from refjs.types.units import Seq, Subject
+from refjs.types.units import Subject
 
 _KEPT: Final = 3072
 """The number of messages that stay in memory after ``make_room`` spills older messages to disk.
@@ -62,13 +63,12 @@ def _store_bodies(body_store: BodyStore, messages: list[StoredMessage]) -> None:
     If a message body was already written as part of a log entry, the body is not written a second time.
     """
     unwritten: list[StoredMessage] = []
+    needs_labels = body_store.needs_labels
     for message in messages:
-        if message.size == 0:
-            message.location = 0
-        elif message.location > 0:
+        if message.location > 0:
             body_store.claim(message.location, message.size)
-        elif message.location:
-            message.location = body_store.put(message.body, -message.location)
+        elif message.location or needs_labels:
+            message.location = body_store.put(message.body, -message.location, label_of(message, body_store))
         else:
             unwritten.append(message)
     locations = body_store.put_all([message.body for message in unwritten])
@@ -86,6 +86,13 @@ def save_index(store: MessageStore, most: int) -> bool:
         spill_to_disk(store, len(store.cached) - _SPILLED_PER_STEP)
         return True
     return store.pages is not None and store.pages.save(most)
+
+
+def save_all(store: MessageStore) -> None:
+    """Write all messages and index pages. The caller then starts a new segment, and calls ``write_index``."""
+    spill_to_disk(store)
+    if store.pages is not None:
+        store.pages.save_all()
 
 
 def write_index(store: MessageStore, writer: Writer) -> None:
@@ -112,10 +119,10 @@ def write_index(store: MessageStore, writer: Writer) -> None:
     writer.column([chain.newest_seq for chain in chains])
 
 
-def read_index(store: MessageStore, reader: Reader, *, has_columns: bool) -> None:
+def read_index(store: MessageStore, reader: Reader, *, version: int = VERSION, derives: bool = False) -> None:
     """Load a saved message index, as encoded by ``write_index``, into an empty message store.
 
-    ``has_columns`` is false if the index was saved in version 1 of the file format.
+    Pages that cannot be read are rebuilt. ``derives`` has the same meaning as for ``rebuild_pages``.
     """
     pages = store.pages
     assert pages is not None, "only a store with a body store has an index"
@@ -123,39 +130,13 @@ def read_index(store: MessageStore, reader: Reader, *, has_columns: bool) -> Non
     has_first, first_ts, has_last, last_ts = reader.flag(), reader.i64(), reader.flag(), reader.i64()
     store.first_ts, store.last_ts = first_ts if has_first else None, last_ts if has_last else None
     store.bytes = reader.u64()
-    pages.read(reader, has_columns=has_columns)
+    pages.read(reader, version=version)
     if pages.count and store.last_seq - pages.end > LONG_GAP:
         store.gaps.add(pages.end, store.last_seq + 1, store.first_seq)
-    _load_chains(store, _read_chains(reader) if has_columns else _read_chains_of_version_1(reader))
-    store.lost = pages.drop_lost()
-    if store.lost:
-        _rebuild_chains(store, pages)
-
-
-def _rebuild_chains(store: MessageStore, pages: MessageIndex) -> None:
-    """Recompute the per-subject message lists, the counts and the byte total after index pages were lost."""
-    chains, ahead, store.bytes = store.chains, dict[SubjectChain, Seq](), 0
-    for chain in chains:
-        if chain is not None:
-            chain.count = chain.oldest_seq = chain.newest_seq = 0
-    for seq, row in pages.all():
-        chain = chains[row.chain]
-        assert chain is not None, "a subject chain exists as long as it has messages"
-        if row.older != chain.newest_seq:
-            pages.link(seq, older=chain.newest_seq)
-            if chain.count:
-                pages.link(chain.newest_seq, newer=seq)
-        chain.oldest_seq = chain.oldest_seq or seq
-        chain.newest_seq, ahead[chain] = seq, row.newer
-        chain.count += 1
-        store.bytes += size_of(store.storage, chain.subject, row.header_size, row.size)
-    for chain, newer in ahead.items():
-        if newer:
-            pages.link(chain.newest_seq, newer=0)
-    for chain in chains:
-        if chain is not None and chain.count == 0:
-            store.end_chain(chain)
-    store.find_first()
+    _load_chains(store, _read_chains(reader) if version > 1 else _read_chains_of_version_1(reader))
+    lost = pages.take_lost(is_old=version < VERSION)
+    if lost:
+        rebuild_pages(store, lost, derives=derives)
 
 
 _Chains: TypeAlias = tuple[list[Subject], list[list[int]]]

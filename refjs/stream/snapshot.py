@@ -92,17 +92,18 @@ def read_remains(reader: Reader, profile: Profile) -> tuple[Stream, Seq]:
     return stream, messages[-1].seq + 1 if messages else first_seq
 
 
-def write_stream_index(writer: Writer, stream: Stream) -> None:
-    """Append the state of ``stream``, with the disk location of each message instead of its content."""
-    _write_head(writer, stream)
-    paging.write_index(stream.store, writer)
-    stream.expiry.write(writer)
+def encode_around_index(stream: Stream) -> tuple[bytes, bytes]:
+    """Return the two parts of a stream's checkpoint that come before and after the index of its messages."""
+    before, after = Writer(), Writer()
+    _write_head(before, stream)
+    stream.expiry.write(after)
+    return before.done(), after.done()
 
 
-def read_stream_index(reader: Reader, profile: Profile, body_store: BodyStore, *, has_columns: bool) -> Stream:
-    """Decode a stream that ``write_stream_index`` encoded."""
+def read_stream_index(reader: Reader, profile: Profile, body_store: BodyStore, *, version: int) -> Stream:
+    """Decode a stream from the parts of ``encode_around_index``, with the output of ``write_index`` between them."""
     stream = _read_head(reader, profile, body_store)
-    paging.read_index(stream.store, reader, has_columns=has_columns)
+    paging.read_index(stream.store, reader, version=version, derives=stream.derives_bodies())
     stream.expiry.read(reader)
     return stream
 

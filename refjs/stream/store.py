@@ -115,7 +115,9 @@ class MessageStore(Home):
         """Whether the in-memory message cache is too large, so that ``paging.make_room`` should move messages to disk.
         """
         self.lost: list[Seq] = []
-        """The first sequence of each index page that could not be read when the index was loaded."""
+        """The messages that were lost with an index page, because their records were not found either."""
+        self.rebuilt = 0
+        """The number of index pages that had to be rebuilt from the records when the index was loaded."""
 
         # Incremental work: see ``stream.incremental``.
         self.discarded: Discarded[SubjectChain] = Discarded()
@@ -260,8 +262,13 @@ class MessageStore(Home):
         self.free_numbers.append(chain.number)
 
     def _release(self, location: int, size: int) -> None:
-        if size and self.body_store is not None:
+        if location and self.body_store is not None:
             self.body_store.release(location, size)
+
+    def add_stray(self, location: int) -> None:
+        """Record that the log entry at ``location`` holds a message that was not stored, or was stored as a copy."""
+        if location and self.body_store is not None:
+            self.body_store.add_stray(abs(location))
 
     def find_first(self) -> None:
         """Set the store's first sequence and timestamp from its oldest message."""

@@ -18,7 +18,7 @@ from refjs.storage.body_store import BodyStore
 from refjs.stream import counter, schedules
 from refjs.stream.conditions import ABSENT, Conditions, read_conditions
 from refjs.stream.counter_sources import carry_over
-from refjs.stream.duplicate_window import DuplicateWindow
+from refjs.stream.duplicate_window import DuplicateWindow, concealed, is_concealed
 from refjs.stream.entries import (
     Configure,
     DeleteMessage,
@@ -57,6 +57,8 @@ from refjs.types.units import SECOND, Nanos, Seq, Subject
 from refjs.wire.headers import build, get, has, with_headers, without
 
 HEADERS_MAX: Final = 65_535
+LOST_MAX: Final = 10_000
+"""The maximum number of lost sequences that a stream remembers, which keeps its info response small."""
 _EVERY_SUBJECT: Final = (b"", b">")
 _ROLLUPS: Final = (b"", b"sub", b"all")
 
@@ -79,6 +81,11 @@ class Stream:
         self.schedules = Schedules()
         self.window = DuplicateWindow(config.duplicate_window)
         self.last_msg_id = b""
+        self._erased_last_id = b""
+        """The plain form of a concealed ``last_msg_id``, for error messages. It is never stored."""
+        self.lost: list[Seq] = []
+        """The most recent messages that were removed since the server started because no disk could read them."""
+        self.lost_bytes = 0
         self.timestamp: Nanos = created
         self.removed: list[StoredMessage] = []
         """The messages that were removed since the last call of ``take_removed``."""
@@ -162,8 +169,15 @@ class Stream:
         if known:
             return Duplicate(known)
         if wanted.expected_last_msg_id and wanted.expected_last_msg_id != self.last_msg_id:
-            return Refused(table.STREAM_WRONG_LAST_MSG_ID.filled(self.last_msg_id.decode(errors="replace")))
+            return self._check_erased_id(wanted.expected_last_msg_id) or self.check_rollup(wanted)
         return self.check_rollup(wanted)
+
+    def _check_erased_id(self, expected: bytes) -> Refused | None:
+        """Reject an expected last message ID that differs from ``last_msg_id``, unless it is that ID in plain form."""
+        if concealed(expected) == self.last_msg_id:
+            return None
+        shown = self._erased_last_id if is_concealed(self.last_msg_id) else self.last_msg_id
+        return Refused(table.STREAM_WRONG_LAST_MSG_ID.filled(shown.decode(errors="replace")))
 
     def check_sequences(self, entry: Publish, wanted: Conditions) -> Refused | None:
         """Check the expected last sequence of the subject and of the stream (STR-EXP)."""
@@ -451,8 +465,17 @@ class Stream:
 
     def _remove_lost(self, entry: MessageLost) -> Removed:
         self.timestamp = max(self.timestamp, entry.timestamp)
+        before = self.store.bytes
         self.remove(entry.seq)
+        if self.store.bytes < before:
+            self.count_lost([entry.seq], before - self.store.bytes)
         return Removed(1)
+
+    def count_lost(self, seqs: list[Seq], size: int = 0) -> None:
+        """Add messages of ``size`` bytes in total to the losses that STREAM.INFO reports (STR-INF-002)."""
+        self.lost += seqs
+        self.lost_bytes += size
+        del self.lost[:-LOST_MAX]
 
     def _trim_range(self, entry: TrimRange) -> Removed:
         self.timestamp = max(self.timestamp, entry.timestamp)
@@ -520,7 +543,26 @@ class Stream:
         if message is None:
             return Refused(self._why_missing(seq))
         self._remove(message)
+        if entry.conceals_id and message.header_size:
+            self._conceal_id(seq)
         return Removed(1)
+
+    def _conceal_id(self, seq: Seq) -> None:
+        """Replace the ID of an erased message with its hash, which still detects duplicates (STR-MDEL-001)."""
+        msg_id, last = self.window.conceal(seq), self.last_msg_id
+        if last and not is_concealed(last) and (last == msg_id or seq == self.store.last_seq):
+            self.last_msg_id, self._erased_last_id = concealed(last), last
+
+    def id_seqs(self) -> tuple[Seq, Seq]:
+        """Return bounds on the sequences of the messages whose IDs are part of the stream's state, or zeros."""
+        if self.window.ages:
+            return self.window.lowest_seq(), self.store.last_seq
+        return (1, self.store.last_seq) if self.last_msg_id else (0, 0)
+
+    def derives_bodies(self) -> bool:
+        """Return whether applying an entry may read a stored body, or store another body than was published."""
+        config = self.config
+        return config.allow_msg_counter or config.allow_msg_schedules or config.allow_msg_ttl
 
     def _why_missing(self, seq: Seq) -> ApiError:
         """Return the error for deleting a missing message, which depends on the storage type (STR-MDEL-002)."""
@@ -583,6 +625,7 @@ class Stream:
         The sequences of lost messages are never assigned to new messages.
         """
         if self.store.last_seq < last_seq:
+            self.count_lost(list(range(max(self.store.last_seq, last_seq - LOST_MAX) + 1, last_seq + 1)))
             self.store.pass_over(last_seq)
             self.store.skip(self.timestamp)
 
@@ -614,6 +657,7 @@ class Stream:
             last_ts=NEVER if store.last_ts is None else store.last_ts,
             num_subjects=len(store.subjects),
             num_deleted=store.num_deleted,
+            lost=f'"msgs":[{",".join(map(str, self.lost))}],"bytes":{self.lost_bytes}' if self.lost else "",
         )
 
     def subject_counts(self, pattern: Subject) -> dict[Subject, int]:

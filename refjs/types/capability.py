@@ -26,6 +26,10 @@ class Capability(Enum):
     """The frame with which servers share account JWTs and usage (``cluster.accounts``)."""
     RESET_TO_LATEST = "reset-to-latest"
     """The log entry that resets a ``last_per_subject`` consumer (``consumer.entries.Reset.to_latest``)."""
+    CONCEALED_IDS = "concealed-ids"
+    """The log entry that erases a message together with its ID (``stream.entries.DeleteMessage.conceals_id``)."""
+    REPLICA_NOTES = "replica-notes"
+    """The frame with which replicas fetch messages and entries from each other (``cluster.messages.ReplicaNote``)."""
 
 
 Capabilities: TypeAlias = frozenset[Capability]

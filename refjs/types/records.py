@@ -35,6 +35,8 @@ class StreamState:
     """The deleted sequences, already encoded as a JSON array without the enclosing brackets."""
     subjects: str = ""
     """The message count of each requested subject, already encoded as a JSON object without the enclosing braces."""
+    lost: str = ""
+    """The messages that were lost to disk damage, already encoded as a JSON object without the enclosing braces."""
 
 
 @final

@@ -899,8 +899,8 @@
 
 - name: an erased message is only removed
   story: The payload of a securely deleted message stays on disk.
-  module: refjs.replica.stream_bodies
-  function: StreamBodies.erase
+  module: refjs.replica.erasure
+  function: erase_strays
   insert: return
   killed_by: [P16]
   scenario: fuzz_small

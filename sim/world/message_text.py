@@ -20,6 +20,7 @@ from refjs.cluster.messages import (
     LeaderQuery,
     LeaderReply,
     PeerMessage,
+    ReplicaNote,
     ServerStatus,
 )
 from refjs.engine.events import DeadlineReached, DiskSynced, Received
@@ -100,6 +101,7 @@ def of_peer(message: PeerMessage) -> Frame:
             | GroupAbandoned()
             | HandoverNotice()
             | AccountNote()
+            | ReplicaNote()
         ):
             return Frame("gossip", re.sub(r"(?<=[a-z])(?=[A-Z])", " ", type(message).__name__).lower())
         case _:

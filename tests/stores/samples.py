@@ -109,6 +109,19 @@ def fill(ask: Ask, replicas: int, storage: str = "file", *, sweeps: bool = True)
         sweep(ask, kept_as)
     if storage == "file":
         compress(ask, kept_as)
+        leave_strays(ask, kept_as)
+
+
+def leave_strays(ask: Ask, kept_as: Json) -> None:
+    """Store a refused publish, a concealed message ID, labelled bodies, and the journal of a single replica."""
+    config: Json = {"name": "SINGLE", "subjects": ["single"], "allow_atomic": True, **kept_as, "num_replicas": 1}
+    assert "error" not in api(ask, "STREAM.CREATE.SINGLE", config)
+    for number in range(1, 4):
+        fields = [(b"Nats-Batch-Id", b"b"), (b"Nats-Batch-Sequence", b"%d" % number), (b"Nats-Msg-Id", b"%d" % number)]
+        ask("single", b"part %d" % number, headers.build(b"", fields + [(b"Nats-Batch-Commit", b"1")] * (number == 3)))
+    assert api(ask, "STREAM.MSG.DELETE.SINGLE", {"seq": 2})["success"]
+    for number in range(30):
+        ask("single", b"%d" % number, headers.build(b"", [(b"Nats-Msg-Id", b"%d" % number)]))
 
 
 def compress(ask: Ask, kept_as: Json) -> None:

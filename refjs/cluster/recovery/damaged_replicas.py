@@ -7,6 +7,7 @@ snapshot from the leader until the snapshot arrives.
 from __future__ import annotations
 
 from refjs.cluster.logs import ClusterLogs
+from refjs.cluster.recovery.message_repair import ask_whether_broken
 from refjs.cluster.replica_health import ReplicaHealth
 from refjs.cluster.roster import Roster
 from refjs.jetstream.api.jetstream import JetStream
@@ -14,12 +15,19 @@ from refjs.types.units import Nanos
 
 
 def renew_damaged(logs: ClusterLogs, now: Nanos) -> None:
-    """Make each damaged replica transfer leadership if it is the leader, or request a snapshot if it is not."""
+    """Make each damaged replica transfer leadership if it is the leader, or request a snapshot if it is not.
+
+    A replica that has only lost messages does neither if it can fetch them (``recovery.message_repair``).
+    """
     for group in logs.groups.values():
         if group.health not in (ReplicaHealth.INCOMPLETE, ReplicaHealth.BROKEN):
             continue
+        is_broken, exchanges_notes = group.health is ReplicaHealth.BROKEN, logs.exchanges_notes(group)
+        if exchanges_notes and not is_broken:
+            continue
         if group.raft.leads():
-            group.step_aside(now, for_any=group.health is ReplicaHealth.BROKEN)
+            if not (exchanges_notes and ask_whether_broken(logs, group)):
+                group.step_aside(now, for_any=is_broken)
         else:
             group.raft.renew(now)
             group.touch()

@@ -12,21 +12,27 @@ from typing import Final, final
 
 from refjs.cluster.group import Group
 from refjs.cluster.logs import META, ClusterLogs
-from refjs.cluster.replica_health import ReplicaHealth
+from refjs.cluster.recovery.damaged_logs import ask_for_logs, members_after, survivors_of
+from refjs.cluster.recovery.salvage import read_log, salvage
 from refjs.engine.engine import Engine
 from refjs.jetstream.api.jetstream import JetStream
+from refjs.jetstream.streams.stream_host import StreamHost
+from refjs.raft.durable_state import Survivors
 from refjs.raft.messages import EntryKind, Members, Snapshot
 from refjs.raft.node import Raft
 from refjs.replica.damaged_state import rebuild
 from refjs.replica.entries import GroupCodec
 from refjs.replica.replica import Replica
 from refjs.storage.codec import CorruptData
+from refjs.storage.disk import DiskError
 from refjs.stream.copied import PassOver
 from refjs.types.log_line import Level
 from refjs.types.units import SECOND, Nanos
 
 TIMEOUT: Final[Nanos] = 10 * SECOND
 """How long to wait after startup for contact from another member of the group."""
+_MESSAGE_MIN: Final = 14
+"""The smallest number of bytes that a message takes in a log entry."""
 
 
 @final
@@ -42,35 +48,55 @@ class SingleReplicaRecovery:
         if not self._logs.groups[META].raft.leader:
             return
         for group in list(self._logs.groups.values()):
-            is_fenced = group.health is ReplicaHealth.FENCED
+            is_fenced = group.raft.fenced and not group.raft.halted
             if is_fenced and group.name != META and now - group.silent_since() >= TIMEOUT:
-                self._go_on(group, jetstream, now)
+                try:
+                    self._go_on(group, jetstream, now)
+                except DiskError as error:
+                    self._logs.fault = str(error)
+                    group.touch()
 
     def _go_on(self, group: Group, jetstream: JetStream, now: Nanos) -> None:
         raft, host = group.raft, jetstream.host_of(group.name)
-        if host is None or host.assignment.holders() != [raft.me]:
+        if host is None or raft.state.restoring is not None:
             return
-        last, stream = raft.state.store.last_found(), host.replica.stream
-        label = f"JetStream stream '{host.account.name} > {host.name}' resumes"
-        applied, salvaged = raft.state.applied, None
-        if raft.last_index:
-            if raft.members.everybody() != (raft.me,):
-                return
-            text = f"{label} after losing {last - raft.last_index} log entries"
-        else:
-            found = self._rebuild(raft)
-            if found is None:  # leave the decision to the operator, who may have a backup
-                return
-            replica, salvaged, lost = found
-            applied, stream = salvaged.index, replica.stream
-            more = f", and {last - applied} log entries" if last > applied else ""
-            text = f"{label} from the readable part of its state: {lost}{more}"
+        if host.assignment.holders() != [raft.me]:
+            ask_for_logs(self._logs, group, host)
+            return
+        label, found = f"JetStream stream '{host.account.name} > {host.name}' resumes", survivors_of(group)
+        if raft.last_index or found.is_first_file:
+            self._skip_damage(group, host, found, label, now)
+            return
+        rebuilt = self._rebuild(raft)
+        if rebuilt is None:  # leave the decision to the operator, who may have a backup
+            return
+        (replica, salvaged, lost), last = rebuilt, raft.state.store.last_found()
+        more = f", and {last - salvaged.index} log entries" if last > salvaged.index else ""
+        text = f"{label} from the readable part of its state: {lost}{more}"
         self._engine.log(Level.ERROR, f"{text}; the damaged file is kept next to the log")
         # The lost entries may have stored messages. Skip every stream sequence that the lost entries could have used,
         # so that no sequence is assigned twice.
-        given = stream.store.last_seq + max(0, last - applied)
-        farewell = b"" if stream.config.mirror is not None else GroupCodec().encode(PassOver(given))
+        given = replica.stream.store.last_seq + max(0, last - salvaged.index)
+        farewell = b"" if replica.stream.config.mirror is not None else GroupCodec().encode(PassOver(given))
         raft.recover_as_sole_member(farewell, now, salvaged)
+        group.touch()
+
+    def _skip_damage(self, group: Group, host: StreamHost, found: Survivors, label: str, now: Nanos) -> None:
+        """Resume a stream with the readable entries before and after the damage in its log."""
+        raft, facts = group.raft, group.bodies.read_journal()
+        ends = [raft.state.memory_log.end, *[(each.term, each.index) for each in found.entries.values()]]
+        term, last = max(ends + [(fact.term, index) for index, fact in facts.items()])
+        if members_after(group, found.entries, last).everybody() != (raft.me,):
+            return
+        if not found.is_end_intact and (last in found.entries or last == raft.last_index):
+            last += 1  # The damaged end of the file holds at least one entry that the journal does not know.
+        entries = read_log(group) | found.entries
+        state, loss = salvage(group, host, entries, last, found.damaged_bytes // _MESSAGE_MIN + 1)
+        text = f"{label} after losing {last - group.snapshot_index() - len(entries)} log entries: {loss}"
+        self._engine.log(Level.ERROR, f"{text}; the damaged file is kept next to the log")
+        raft.recover_as_sole_member(b"", now, Snapshot(last, term, Members((raft.me,)), state))
+        if not raft.halted:
+            group.bodies.compacted()
         group.touch()
 
     def _rebuild(self, raft: Raft) -> tuple[Replica, Snapshot, str] | None:

@@ -36,6 +36,7 @@ from refjs.stream.entries import DeleteMessage, Purge, Refused, Removed
 from refjs.stream.incremental import MissingSeqs
 from refjs.stream.origin_rules import check_filters
 from refjs.stream.search import select
+from refjs.types.capability import Capability
 from refjs.types.config import ConsumerLimits, StreamConfig
 from refjs.types.plain import encode_config
 
@@ -327,7 +328,9 @@ class StreamApi:
             else:
                 request.answer(answers.refusal(request.kind, outcome.error))
 
-        host.propose(DeleteMessage(asked.seq, host.timestamp(), erases=not asked.no_erase), answer)
+        erases, view = not asked.no_erase, self._engine.cluster_view
+        conceals_id = erases and view.all_understand(Capability.CONCEALED_IDS, host.assignment.group)
+        host.propose(DeleteMessage(asked.seq, host.timestamp(), erases=erases, conceals_id=conceals_id), answer)
 
 
 def _subjects(host: StreamHost, asked: StreamInfoRequest) -> tuple[answers.Page, SubjectCounts | None]:

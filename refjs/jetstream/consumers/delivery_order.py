@@ -95,6 +95,7 @@ class DeliveryOrder:
 
         The leader removes unreadable messages from the stream before it delivers the readable messages.
         """
+        self._awaits_repair = False
         self.scanned: Seq = 0
         """The stream sequence up to which the search for new matching messages has progressed."""
         self.exhausted: list[Seq] = []
@@ -102,7 +103,7 @@ class DeliveryOrder:
 
     def peek(self) -> StoredMessage | None:
         """Return the next deliverable message without advancing the cursor, or None if there is none."""
-        if self.paused:
+        if self.paused or self._awaits_repair:
             return None
         while self._candidate is None:
             message = self._next_due()
@@ -117,6 +118,10 @@ class DeliveryOrder:
             else:
                 self.losses.append(loss)
                 self._new -= self._is_new
+                # Another replica may still have the message, so the consumer must not move past it.
+                self._awaits_repair = self.store.body_store is not None and self.store.body_store.is_shared
+                if self._awaits_repair:
+                    break
         return self._candidate
 
     def will_go_on(self) -> bool:

@@ -171,9 +171,7 @@ def _report(failure: asyncio.Future[None], log: Log) -> int:
     error = failure.exception()
     assert error is not None, "the failure future must hold an exception"
     if isinstance(error, LostBodyError):
-        log.write(
-            Level.FATAL, f"Stopped serving: a stream's index is lost: {error}; restart to recover the remaining data"
-        )
+        log.write(Level.FATAL, f"Stopped serving: a stream's index is lost: {error}; restart to rebuild it")
         return BROKEN
     for line in "".join(traceback.format_exception(error)).splitlines():
         log.write(Level.ERROR, line)

@@ -95,7 +95,7 @@ class FilesAreInUse(RuleBasedStateMachine):
         """Let files go at once, for what was in them stands somewhere else now."""
         self.usage.drop_unused(self.newest - back)
         for number in self.unused():
-            if number < self.newest - back:
+            if number != self.newest - back:
                 self.gone.append(number)
                 del self.files[number]
 

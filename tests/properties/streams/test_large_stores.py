@@ -107,7 +107,7 @@ class Stores:
             writer = Writer()
             paging.write_index(self.store, writer)
             self.store = MessageStore(self.kind, 0, self.bodies)
-            paging.read_index(self.store, Reader(writer.done()), has_columns=True)
+            paging.read_index(self.store, Reader(writer.done()))
             assert self.store.lost == []
 
     def agree(self) -> None:
@@ -182,8 +182,8 @@ def test_a_store_is_a_dict(seed: int, kind: StorageKind) -> None:
 
 
 @pytest.mark.parametrize("seed", range(8))
-def test_a_lost_part_of_the_index_costs_its_messages_alone(seed: int) -> None:
-    """What is left is linked, counted and weighed as if the lost messages had been removed."""
+def test_lost_index_pages_are_rebuilt_from_the_messages(seed: int) -> None:
+    """Every message is found again, linked, counted and weighed as before."""
     run = Stores(Random(seed), StorageKind.FILE)
     for step in (run.append, run.append, run.jump, run.append, run.remove, run.append, run.append, run.append):
         step()
@@ -191,7 +191,7 @@ def test_a_lost_part_of_the_index_costs_its_messages_alone(seed: int) -> None:
         run.append()
     writer = Writer()
     paging.write_index(run.store, writer)
-    run.segments.flush()
+    run.segments.roll(b"")
     assert run.store.pages is not None
     pages = run.store.pages._pages
     lost = sorted(run.rng.sample([*pages], 2))
@@ -200,9 +200,8 @@ def test_a_lost_part_of_the_index_costs_its_messages_alone(seed: int) -> None:
             name, at = run.segments.name(position >> SEGMENT_SHIFT), (position & ((1 << SEGMENT_SHIFT) - 1)) + 30
             run.disk.overwrite(name, at, bytes([run.disk.read(name)[at] ^ 1]))
     run.store = MessageStore(run.kind, 0, run.bodies)
-    paging.read_index(run.store, Reader(writer.done()), has_columns=True)
-    assert run.store.lost == [number * 1024 for number in lost]
-    run.held = {seq: kept for seq, kept in run.held.items() if seq // 1024 not in lost}
+    paging.read_index(run.store, Reader(writer.done()))
+    assert (run.store.lost, run.store.rebuilt) == ([], len(lost))
     for step in (run.agree, run.append, run.agree, run.remove, run.agree):
         step()
 

@@ -29,6 +29,7 @@ from refjs.cluster.messages import (
     LeaderReply,
     PeerInterest,
     PeerMessage,
+    ReplicaNote,
     ServerStatus,
 )
 from refjs.engine.router import RouteTo, TracedHop
@@ -116,6 +117,7 @@ messages: st.SearchStrategy[PeerMessage] = st.one_of(
     st.builds(GroupMembersFinal, servers, names, numbers, numbers),
     st.builds(GroupAbandoned, servers, names),
     st.builds(AccountNote, servers, numbers, st.binary(max_size=8)),
+    st.builds(ReplicaNote, servers, names, numbers, st.binary(max_size=8)),
     st.builds(HandoverNotice, servers, st.sampled_from(HandoverStage), names, scopes),
 )
 hellos = st.builds(
@@ -137,6 +139,7 @@ hellos = st.builds(
 
 BY_SLOTS = (
     AccountNote,
+    ReplicaNote,
     RouteTo,
     TracedHop,
     Message,

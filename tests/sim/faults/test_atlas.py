@@ -60,12 +60,12 @@ def test_an_only_copy_is_no_minority() -> None:
     Only the messages that the disk lost are gone.
     """
     clients = AddStream(0, replicas=1), Publish(0, "p1", count=1_200, every_ms=10)
-    plan = Plan(36_000, 66_000, (BitFlips(30_000, 2_000, files=FileClass.STREAMS, bits=1),), clients=clients)
+    plan = Plan(36_000, 66_000, (BitFlips(30_000, 2_000, files=FileClass.STREAMS, bits=3),), clients=clients)
 
     (verdict,) = [each for each in run(SCENARIOS["chaos"], 5, plan).result.verdicts if not each.ok]
 
     assert (verdict.property_id, verdict.kind) == ("P3", Kind.ALLOWED_LOSS)
-    assert verdict.findings[0].endswith("s, 1 acknowledged publish of p1 is lost on every server (middle)")
+    assert verdict.findings[0].endswith("s, 5 acknowledged publishes of p1 are lost on every server (middle)")
 
 
 def test_the_atlas_says_why() -> None:

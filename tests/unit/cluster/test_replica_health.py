@@ -53,6 +53,14 @@ def fill_the_log(group: Group) -> None:
     sync(group)
 
 
+def extend_the_log(group: Group) -> None:
+    """Append an entry that another replica has supplied, and which ends the longest log."""
+    group.raft.extend_log(None, [Entry(2, 1, EntryKind.NORMAL, b"two")])
+    group.raft.resume_voting((1, 2), SECOND)
+    assert group.health is ReplicaHealth.FENCED, "the entry is not durable yet"
+    sync(group)
+
+
 def go_on_alone(group: Group) -> None:
     """Give up what is lost."""
     group.raft.recover_as_sole_member(b"", SECOND)
@@ -68,6 +76,7 @@ def bring_the_state(group: Group) -> None:
 HAPPENINGS: Final[dict[str, Callable[[Group], object]]] = {
     "the leader has replaced the missing entries": fill_the_log,
     "no other replica exists, so the stream continues with the remaining data": go_on_alone,
+    "a majority is fenced, and its logs are repaired from each other": extend_the_log,
     "a message is lost": lambda group: group.lose(ReplicaHealth.INCOMPLETE),
     "the message index is lost": lambda group: group.lose(ReplicaHealth.BROKEN),
     "a snapshot arrives from the leader": bring_the_state,

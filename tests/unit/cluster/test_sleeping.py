@@ -7,6 +7,7 @@ from typing import Final
 import pytest
 
 from refjs.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
+from refjs.cluster.replica_health import ReplicaHealth
 from refjs.engine.events import SecurityChanged
 from refjs.types.units import SECOND
 from tests.support.cluster_net import Client, ClusterNet, cluster
@@ -94,7 +95,7 @@ def test_a_healthy_server_leads_beside_a_sleeping_and_a_damaged_one() -> None:
     client = net.connect("n3", "a")
     client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3})
     net.crown("n1", STREAM)
-    net.nodes["n2"]._logs.note_damage(net.groups(STREAM)["n2"], "a message is lost")
+    net.nodes["n2"]._logs.note_damage(net.groups(STREAM)["n2"], "its index is damaged", ReplicaHealth.BROKEN)
     sleep(net, "n1")
     net.run(30 * SECOND)
     assert net.leader(STREAM) == "n3"

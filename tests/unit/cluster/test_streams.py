@@ -261,7 +261,7 @@ def test_a_server_that_was_away_learns_of_a_deletion(net: ClusterNet, clients: l
 
     agree(net)
     assert stored(net) == [{1: b"new"}] * 3
-    assert len({name.rpartition("/")[0] for name in net.disks[away].list("$G/")}) == 1
+    assert len({name.split("/")[1] for name in net.disks[away].list("$G/")}) == 1
 
 
 # -- looking ------------------------------------------------------------------------------------------------------

@@ -158,48 +158,63 @@ def index_pages(data: bytes) -> list[int]:
     return [match.start() for match in re.finditer(bytes(8) + REDUNDANT + b"\x01", data)]
 
 
-@pytest.mark.req("STR-SEQ-004")
-@pytest.mark.parametrize("count", [1_000, 20_000])
-def test_a_lost_stretch_of_the_index_is_made_good(count: int) -> None:
-    """No damaged disk block, and no damage to just one copy of all pages, makes a message unreachable."""
+def large_store(count: int = 20_000) -> MemoryDisk:
     disk = MemoryDisk()
     log = opened(disk)
     for number in range(1, count + 1):
         publish(log, number)
     log.checkpoint()
     log.flush()
-    name = disk.list(HOME)[-2]
-    pages, size = index_pages(disk.read(name)), len(disk.read(name))
-    middle = pages[len(pages) // 2] - FRAME_SIZE
-    blocks = [(at, min(at + 4096, size)) for at in range(pages[0] - 4096, size, 1_000)]
-    for begin, end in [(pages[0], middle), (middle, size), *blocks]:
-        damaged = disk.fork()
-        damaged.overwrite(name, begin, b"?" * (end - begin))
-        store = opened(damaged).replica.stream.store
-        assert (len(store), store.lost) == (count, [])
+    return disk
 
 
 @pytest.mark.req("STR-SEQ-004")
-def test_messages_are_lost_with_both_copies_of_their_index() -> None:
-    """What nothing finds again is lost and said to be; the rest is served, counted and linked as if it was deleted."""
+@pytest.mark.parametrize("back", [1_700_000, 1_200_000, 700_000, 500_000])
+def test_a_lost_stretch_of_the_index_is_made_good(back: int) -> None:
+    """After half a megabyte of a file is damaged, the index still lists every message."""
+    disk = large_store()
+    name = disk.list(HOME)[-2]
+    disk.overwrite(name, max(len(disk.read(name)) - back, 0), b"?" * 500_000)
+    store = opened(disk).replica.stream.store
+    assert [message.seq for message in store.messages()] == list(range(1, 20_001))
+
+
+@pytest.mark.req("STR-SEQ-004")
+@pytest.mark.parametrize("count", [1_000, 20_000])
+def test_damage_to_all_index_pages_of_a_file_loses_no_message(count: int) -> None:
+    """The second copy of each index page is in the next file."""
+    disk = large_store(count)
+    name = disk.list(HOME)[-2]
+    begin = index_pages(disk.read(name))[0] - FRAME_SIZE
+    disk.overwrite(name, begin, bytes(len(disk.read(name)) - begin))
+    log = opened(disk)
+    assert (len(held(log)), log.replica.stream.store.rebuilt) == (count, 0)
+
+
+@pytest.mark.req("STR-SEQ-004")
+def test_index_pages_without_a_readable_copy_are_rebuilt_from_the_records() -> None:
+    """Only a message whose own record is damaged is lost. A deleted message stays deleted."""
     disk = MemoryDisk()
     log = opened(disk)
     log.propose(CreateConsumer("C", encode_config(ConsumerConfig(durable_name="C", ack_policy=AckPolicy.EXPLICIT)), 1))
     for number in range(1, 20_001):
         publish(log, number)
     log.propose(ForConsumer("C", Deliver([1, 9_000, 12_000], 20_001, 0)))
+    log.propose(DeleteMessage(5_000, 20_001))
     apply(log)
     log.checkpoint()
     log.flush()
+    for name in disk.list(HOME):
+        for page in index_pages(disk.read(name))[2:]:
+            disk.overwrite(name, page + 40, b"?" * 100)
     name = disk.list(HOME)[-2]
-    pages = index_pages(disk.read(name))
-    disk.overwrite(name, pages[2], b"?" * (pages[len(pages) // 2 + 9] - pages[2]))
+    disk.overwrite(name, disk.read(name).index(b"body 9000"), b"?")
 
     log = opened(disk)
-    left = [message.seq for message in log.replica.stream.store.messages()]
-    assert 10_000 < len(left) < 20_000
+    left = [seq for seq in range(1, 20_001) if seq not in (5_000, 9_000)]
+    assert held(log) == {seq: b"body %d" % seq for seq in left}
     log.replica.check_invariants()
-    assert [line.text for line in log.lines if line.level is Level.ERROR and "are lost" in line.text]
+    assert [line.level for line in log.lines if line.text.endswith("messages 9000 are lost")] == [Level.ERROR]
     publish(log, 20_001)
     log.flush()
     after = opened(disk)
@@ -215,9 +230,9 @@ def test_a_lost_page_of_the_index_does_not_end_who_only_tidies_up() -> None:
         publish(log, number)
     log.checkpoint()
     log.flush()
-    name = disk.list(HOME)[0]
     log._sparse = 1
-    disk.replace(name, b"?" * len(disk.read(name)))
+    for name in disk.list(HOME):  # The second copies of the pages are in the next file.
+        disk.replace(name, b"?" * len(disk.read(name)))
 
     publish(log, 80_001)
     log.flush()

@@ -8,6 +8,7 @@ import pytest
 
 from refjs.storage.body_store import SEGMENT_SHIFT, LostBodyError
 from refjs.storage.codec import Reader, Writer
+from refjs.storage.erasure import erase_range
 from refjs.storage.memory import MemoryDisk
 from refjs.storage.segment_usage import SegmentUsage
 from refjs.storage.segments import Hole, Opened, Segments
@@ -90,7 +91,7 @@ def test_a_newest_file_whose_beginning_is_damaged_costs_nothing() -> None:
         assert (hole.file, hole.first, hole.last) == ("s/00000003.seg", 2, 1)
         assert isinstance(hole, Hole)
         assert disk.read("s/00000003.seg") == damaged
-        assert (3 in segments.usage) == (at < HEADER)
+        assert (3 in segments.usage and segments.usage._uses[3].is_kept) == (at < HEADER)
         goes_on(disk, segments, 7)
 
 
@@ -154,7 +155,8 @@ def test_what_is_erased_is_read_no_more() -> None:
     positions = segments.put_all([b"one", b"secret", b"three"])
     segments.roll(b"")
     assert [segments.read(position)[1] for position in positions] == [b"one", b"secret", b"three"]
-    segments.erase(positions[1])
+    offsets = [position & ((1 << SEGMENT_SHIFT) - 1) for position in positions]
+    erase_range(segments, 1, (offsets[1], offsets[1]), [offsets[0], offsets[2]])
     assert [segments.read(position)[1] for position in positions] == [b"one", bytes(6), b"three"]
     assert b"secret" not in disk.read("s/00000001.seg")
 

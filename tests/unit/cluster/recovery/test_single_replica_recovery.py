@@ -71,16 +71,17 @@ def flip(net: ClusterNet, server: str, part: float) -> None:
 
 @pytest.mark.req("CLU-REC-006", "STR-SEQ-004")
 @pytest.mark.parametrize("tenth", range(1, 10))
-def test_what_is_left_of_a_single_replica_is_served(tenth: int) -> None:
-    """Each message is there as it was, or gone; no sequence is given again, and the operator knows of the loss."""
+def test_a_damaged_log_entry_costs_a_single_replica_one_message(tenth: int) -> None:
+    """The other messages keep their sequences, no sequence is used again, and the server logs the loss."""
     net, client, keeper = filled(replicas=1)
     net.kill(keeper)
     flip(net, keeper, tenth / 10)
     net.start(keeper)
     assert net.run_until(lambda: net.leader("/S-") == keeper)
-    left = client.api("STREAM.INFO.S")["state"]["messages"]
-    assert abs(left - STORED * tenth / 10) < STORED / 5
-    for seq in range(1, left + 1):
+    state = client.api("STREAM.INFO.S")["state"]
+    left, (lost,) = state["messages"], state["lost"]["msgs"]
+    assert left == STORED - 1
+    for seq in set(range(1, STORED + 1)) - {lost}:
         assert b64decode(client.api("STREAM.MSG.GET.S", {"seq": seq})["message"]["data"]) == body(seq)
     again = client.store("s", b"x")["seq"]
     assert again > STORED
@@ -166,12 +167,25 @@ def test_a_lost_state_of_a_file_stream_is_made_anew(replicas: int) -> None:
     net.check()
 
 
-@pytest.mark.req("CLU-REC-006", "STR-INF-015")
-def test_a_single_replica_of_which_nothing_is_left_is_offline() -> None:
-    """Where not even the beginning of the log can be read nothing is made up: the stream is refused, and can go."""
-    net, client, keeper = filled(replicas=1)
+@pytest.mark.req("CLU-REC-006")
+@pytest.mark.parametrize("compact_entries", [10, 10_000])
+def test_a_damaged_log_header_costs_a_single_replica_nothing(compact_entries: int) -> None:
+    """The spare snapshot replaces the start of the log, and a first log file needs no snapshot."""
+    net, client, keeper = filled(replicas=1, compact_entries=compact_entries)
     net.kill(keeper)
     flip(net, keeper, 0)
+    net.start(keeper)
+    net.elect("/S-")
+    net.run(5 * SECOND)
+    assert client.api("STREAM.INFO.S")["state"]["messages"] == STORED
+
+
+@pytest.mark.req("CLU-REC-006", "STR-INF-015")
+def test_a_single_replica_of_which_nothing_is_left_is_offline() -> None:
+    """If nothing in the log can be read, the stream is offline and can be deleted."""
+    net, client, keeper = filled(replicas=1)
+    net.kill(keeper)
+    net.disks[keeper].replace(log_of(net, keeper), b"?" * len(net.disks[keeper].read(log_of(net, keeper))))
     net.start(keeper)
     net.run(30 * SECOND)
     for endpoint in ("STREAM.INFO.S", "STREAM.PURGE.S"):

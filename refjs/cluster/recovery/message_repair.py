@@ -1,0 +1,176 @@
+"""Repairs a replica that cannot read some of its messages, by fetching them from the other replicas.
+
+A message never changes, so any replica can supply it, and the repair needs no Raft entry. The replica asks for the
+unreadable messages of one damaged segment, moves the segment's other messages out, and deletes the file.
+
+A message is lost only after every other replica has answered that it has no readable copy. The leader then removes the
+message with a ``MessageLost`` entry. While a replica is down, the message is neither delivered nor skipped.
+"""
+
+from __future__ import annotations
+
+from itertools import islice
+from typing import Final
+
+from refjs.cluster.group import Group
+from refjs.cluster.logs import ClusterLogs
+from refjs.cluster.messages import ReplicaNote
+from refjs.cluster.recovery.salvage import salvage_broken
+from refjs.cluster.replica_health import ReplicaHealth
+from refjs.cluster.replica_work import Topic
+from refjs.jetstream.streams.stream_host import StreamHost
+from refjs.raft.durable_state import NO_PAST
+from refjs.replica.damaged_state import format_ranges
+from refjs.storage.body_store import LostBodyError
+from refjs.storage.codec import Reader, Writer
+from refjs.storage.log_segments import IN_ENTRY
+from refjs.stream import compaction, paging
+from refjs.stream.entries import MessageLost
+from refjs.types.log_line import Level
+from refjs.types.units import SECOND, Nanos, Seq, ServerId
+
+_ASKED_MAX: Final = 1024
+_ANSWER_MAX: Final = 1 << 20
+"""The number of messages in one request, and the approximate number of bytes in its answer."""
+_PATIENCE: Final[Nanos] = SECOND
+
+
+def read_body(logs: ClusterLogs, group: Group, host: StreamHost, seq: Seq) -> bytes | None:
+    """Return the body of a message of this replica, or None. If the body is unreadable, its repair begins."""
+    try:
+        message = (host.replica.stream.store if group.work.remains is None else group.work.remains).get(seq)
+    except LostBodyError as error:
+        logs.note_damage(group, str(error), ReplicaHealth.BROKEN)
+        return None
+    loss = None if message is None else message.find_loss()
+    if loss is not None:
+        logs.note_unreadable(group, host.replica, loss)
+    return None if message is None or loss is not None else message.body
+
+
+def continue_repair(logs: ClusterLogs, group: Group, host: StreamHost) -> None:
+    """Do the next step of repairing an ``INCOMPLETE`` replica."""
+    work, store = group.work, host.replica.stream.store
+    assert store.pages is not None
+    paging.spill_to_disk(store)
+    segment = next(iter(work.damaged_segments), 0)
+    if segment and not work.damaged_segments[segment]:
+        work.damaged_segments[segment], work.ask_at = True, 0
+        seqs = compaction.seqs_in_segment(store, segment)
+        work.unreadable |= {seq: set() for seq in seqs if store.must_get(seq).find_loss() is not None}
+    if not work.unreadable:
+        work.unreadable = {seq: set() for seq in islice(store.pages.missing, _ASKED_MAX)}
+    asked = list(islice(work.unreadable, _ASKED_MAX))
+    removed = [seq for seq in asked if seq not in store]
+    for seq in removed:
+        del work.unreadable[seq]
+    if removed:
+        host.resume_reading()
+        work.is_due, work.has_more, work.ask_at = True, True, 0
+    elif asked:
+        work.is_due = True
+        _ask(logs, group, asked)
+    else:
+        _replace_segment(group, host, segment)
+
+
+def _ask(logs: ClusterLogs, group: Group, seqs: list[Seq]) -> None:
+    if logs.now >= group.work.ask_at:
+        group.work.ask_at, writer = logs.now + _PATIENCE, Writer()
+        writer.u64s(seqs)
+        for peer in group.others():
+            logs.send(peer, group, Topic.BODY_REQUEST, writer.done())
+
+
+def _replace_segment(group: Group, host: StreamHost, segment: int) -> None:
+    """Move everything out of a damaged segment, and write a checkpoint that no longer needs it."""
+    work = group.work
+    if segment:
+        del work.damaged_segments[segment]
+        compaction.empty_segment(host.replica.stream.store, segment)
+    group.write_checkpoint(host.replica, NO_PAST)
+    group.bodies.segments.remove_unused()
+    if work.damaged_segments:
+        work.is_due = work.has_more = True
+    else:
+        group.state_health = ReplicaHealth.WHOLE
+
+
+def send_bodies(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNote) -> None:
+    """Answer another replica's request for messages."""
+    found, lacking, size = dict[Seq, bytes](), list[Seq](), 0
+    for seq in Reader(note.body).u64s():
+        body = read_body(logs, group, host, seq)
+        if body is not None:
+            found[seq], size = body, size + len(body)
+        # A replica that is behind or broken may still get the message from its log or from a snapshot.
+        elif seq <= host.replica.stream.store.last_seq and group.state_health is not ReplicaHealth.BROKEN:
+            lacking.append(seq)
+        if size >= _ANSWER_MAX:
+            break
+    writer = Writer()
+    writer.u64(group.raft.term)
+    writer.flag(group.state_health is ReplicaHealth.BROKEN)
+    writer.u64s(lacking)
+    writer.u64s(list(found))
+    writer.blobs(list(found.values()))
+    logs.send(note.sender, group, Topic.BODIES, writer.done())
+
+
+def take_bodies(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNote) -> None:
+    """Store the messages that another replica has sent, and give up those that no replica can read."""
+    reader, work, store = Reader(note.body), group.work, host.replica.stream.store
+    term, is_broken, lacking = reader.u64(), reader.flag(), reader.u64s()
+    if group.state_health is ReplicaHealth.BROKEN:
+        _count_broken(logs, group, host, note.sender, term=term, is_broken=is_broken)
+    if group.state_health is not ReplicaHealth.INCOMPLETE or work.download is not None:
+        return
+    for seq, body in zip(reader.u64s(), reader.blobs(), strict=True):
+        message = store.get(seq) if seq in work.unreadable else None
+        if message is not None and message.size == len(body):
+            if message.location and not message.location & IN_ENTRY:
+                group.bodies.segments.usage.add_strays_everywhere()
+            compaction.replace_body(store, seq, body)
+            del work.unreadable[seq]
+            work.ask_at = 0
+    if not work.ask_at:
+        host.resume_reading()
+    lacking = [seq for seq in lacking if seq in work.unreadable and seq in store]
+    for seq in lacking:
+        work.unreadable[seq].add(note.sender)
+    lost = [seq for seq in lacking if work.unreadable[seq].issuperset(group.others())]
+    if lost and host.leading:
+        text = f"no replica can read the messages {format_ranges(sorted(lost))}, so they are lost"
+        logs.log_about(group, Level.ERROR, text)
+        for seq in lost:
+            work.unreadable[seq] = set()
+            host.propose(MessageLost(seq, host.timestamp()))
+
+
+def ask_whether_broken(logs: ClusterLogs, group: Group) -> bool:
+    """Ask, once in a broken leader's term, whether the other replicas are broken too. Return whether it asked now."""
+    if group.work.broken_peers[0] == group.raft.term:
+        return False
+    group.work.broken_peers, group.work.ask_at = (group.raft.term, set()), 0
+    _ask(logs, group, [])
+    return True
+
+
+def _count_broken(
+    logs: ClusterLogs, group: Group, host: StreamHost, peer: ServerId, *, term: int, is_broken: bool
+) -> None:
+    """Hand leadership to an intact replica. If there is none, continue from what this replica can read.
+
+    Within this leader's term, no other replica can be repaired. The others therefore all take this replica's snapshot,
+    and cannot diverge from it.
+    """
+    asked_in, broken = group.work.broken_peers
+    if not group.raft.leads() or not term == asked_in == group.raft.term:
+        return
+    if not is_broken:
+        group.raft.transfer(peer, logs.now)
+        group.touch()
+        return
+    broken.add(peer)
+    if broken.issuperset(group.others()):
+        salvage_broken(logs, group, host)

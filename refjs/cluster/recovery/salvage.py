@@ -1,0 +1,98 @@
+"""Rebuilds a stream from its checkpoint and its readable log entries, if no other replica has more."""
+
+from __future__ import annotations
+
+from typing import NamedTuple, final
+
+from refjs.cluster.group import Group
+from refjs.cluster.logs import ClusterLogs
+from refjs.jetstream.streams.stream_host import StreamHost
+from refjs.raft.durable_state import NO_PAST
+from refjs.raft.messages import Entry, EntryKind, Snapshot
+from refjs.replica.damaged_state import format_ranges, go_on_without_lost, recount, replay_after_loss
+from refjs.replica.entries import GroupCodec
+from refjs.replica.locations import count_messages
+from refjs.replica.replica import Replica
+from refjs.stream import paging
+from refjs.types.log_line import Level
+from refjs.types.plain import decode_stream_config
+from refjs.types.units import Seq
+
+
+@final
+class Salvaged(NamedTuple):
+    """A checkpoint of the rebuilt stream, and a description of what was lost."""
+
+    state: bytes
+    loss: str
+
+
+def read_log(group: Group) -> dict[int, Entry]:
+    """Return the readable entries of a group's log after its snapshot."""
+    state = group.raft.state
+    index, entries = group.snapshot_index() + 1, dict[int, Entry]()
+    while index <= state.memory_log.base_index:
+        read = state.store.read(index, state.config.batch_bytes)
+        entries |= {entry.index: entry for entry in read}
+        index += max(len(read), 1)
+    return entries | {each.index: each for each in state.memory_log.slice(index, state.memory_log.last_index)}
+
+
+def salvage(group: Group, host: StreamHost, entries: dict[int, Entry], last: int, hidden: int = 0) -> Salvaged:
+    """Apply the readable ``entries`` up to the index ``last`` to the group's checkpoint.
+
+    The sequence journal keeps every message at its original sequence. If the journal does not cover a lost entry, the
+    messages after that entry are dropped, and ``hidden`` more sequences are skipped, so that none is used twice.
+    """
+    bodies, profile, checkpoint = group.bodies, host.replica.profile, group.raft.state.store.checkpoint()
+    facts, codec = bodies.read_journal(), GroupCodec()
+    if checkpoint:
+        replica = bodies.restore(checkpoint, profile)
+    else:
+        bodies.clear()
+        replica = Replica(decode_stream_config(host.assignment.config), host.assignment.timestamp, profile, bodies)
+    go_on_without_lost(replica)
+    is_adrift, dropped = False, 0
+    for index in range(group.snapshot_index() + 1, last + 1):
+        entry, fact = entries.get(index), facts.get(index)
+        if fact is not None and (replica.revision or entry is None or is_adrift):
+            replica.stream.lose(fact.before if entry is not None else fact.after)
+            is_adrift, dropped = False, 0
+        if entry is None:
+            is_adrift = fact is None
+        elif entry.kind is EntryKind.NORMAL:
+            decoded = codec.decode(entry.data)
+            if fact is not None:
+                replay_after_loss(replica, decoded, fact.after)
+                replica.stream.lose(fact.after if replica.revision else 0)
+            elif is_adrift and count_messages(decoded):
+                dropped += count_messages(decoded)
+            else:
+                replica.apply(decoded)
+            paging.make_room(replica.stream.store)
+    if is_adrift and replica.stream.config.mirror is None:  # A mirror fetches the messages again.
+        replica.stream.lose(replica.stream.store.last_seq + dropped + hidden)
+    recount(replica)
+    replica.terminated.clear()
+    if replica.erased or bodies.segments.usage.is_erasing:
+        bodies.prepare_erasure(replica.stream.store, replica.erased)
+    group.work.lost = replica.stream.lost
+    return Salvaged(bodies.save(replica), _describe(sorted(replica.stream.lost)))
+
+
+def _describe(lost: list[Seq]) -> str:
+    return f"messages {format_ranges(lost)} are lost" if lost else "no message is lost"
+
+
+def salvage_broken(logs: ClusterLogs, group: Group, host: StreamHost) -> None:
+    """Make a broken leader continue from what it can read, because no other replica is intact."""
+    raft = group.raft
+    state, loss = salvage(group, host, read_log(group), raft.state.applied)
+    raft.compact(raft.state.applied, state, NO_PAST, again=True)
+    if raft.halted or raft.state.snapshot is None:
+        return
+    group.bodies.compacted()
+    logs.log_about(group, Level.ERROR, f"no replica is intact, so the stream was rebuilt: {loss}")
+    head = raft.state.snapshot
+    raft.state.restoring = Snapshot(head.index, head.term, head.members, state)
+    group.touch()

@@ -1,0 +1,72 @@
+"""The steps of a secure delete that standalone and replicated streams share (docs/decisions/0034).
+
+1. ``condemn`` marks the message's records as stray.
+2. The stream's log writes a checkpoint that needs no stray record, and that says that an erasure is in progress.
+3. ``erase_strays`` overwrites every stray record, because any of them may be a copy of the message. A restart repeats
+   this step if the checkpoint asks for it.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from refjs.replica.stream_bodies import StreamBodies
+from refjs.storage.body_store import LostBodyError
+from refjs.storage.disk import Unreadable
+from refjs.storage.erasure import erase_range
+from refjs.storage.log_segments import IN_ENTRY, offset_in_file
+from refjs.stream.store import MessageStore
+from refjs.types.message import StoredMessage
+
+
+def condemn(bodies: StreamBodies, message: StoredMessage) -> bool:
+    """Mark all records that hold a removed message's data. Return whether that is exactly one intact record."""
+    usage, location, is_single = bodies.segments.usage, abs(message.location), message.location > 0
+    if location:
+        bodies.add_stray(location)
+    if message.location > 0 and not location & IN_ENTRY:
+        try:
+            origin = bodies.read_with_origin(location)[1]
+        except LostBodyError:
+            usage.add_strays_everywhere()
+            return False
+        if origin:
+            bodies.add_stray(origin)
+            is_single = False
+    if message.header_size and usage.condemn_checkpoints(message.seq, message.seq):
+        return False
+    return is_single
+
+
+def erase_strays(store: MessageStore, bodies: StreamBodies) -> None:
+    """Overwrite the stray records in all completed segments, and fsync.
+
+    After a checkpoint for this erasure, also delete the unused segments. An older checkpoint could still need them.
+    """
+    segments, is_checkpointed = bodies.segments, bodies.segments.usage.is_erasing
+    for number, first, last in segments.usage.strays():
+        # A compressed file cannot be overwritten in place, so an unused one is only deleted.
+        is_obsolete = is_checkpointed and segments.usage.is_deletable(number) and number != segments.former
+        if segments.usage.size(number) and not (is_obsolete and segments.disk.is_compressed(segments.name(number))):
+            with suppress(Unreadable):  # Data that the disk cannot read does not need to be erased.
+                erase_range(segments, number, (first, last), _live_offsets(store, bodies, number))
+            segments.usage.forget_strays(number)
+    if is_checkpointed:
+        segments.remove_unused()
+    segments.disk.sync_now()
+    segments.usage.is_erasing = False
+
+
+def _live_offsets(store: MessageStore, bodies: StreamBodies, number: int) -> list[int]:
+    """Return the sorted file offsets of the records in use in the segment ``number``."""
+    pages, live = store.pages, list[tuple[int, int]]()
+    assert pages is not None
+    # A wrong answer would destroy messages, so the index and the usage counts must agree. If they do not, the search
+    # ignores the bounds that say which pages refer to the segment.
+    for trusts_bounds in (True, False):
+        rows = pages.rows_in(number, trusts_bounds=trusts_bounds)
+        live = [(location, size) for _, location, size in rows] + pages.copies_in(number)
+        if bodies.is_fully_counted(number, [size for _, size in live]):
+            break
+    begin = bodies.segments.usage.log_layout(number)[0]
+    return sorted({offset_in_file(location, begin) for location, _ in live})

@@ -1,0 +1,102 @@
+"""A journal of the stream sequences that each applied Raft entry used (docs/decisions/0035).
+
+A Raft entry does not say which sequences its messages get, because that is decided when the entry is applied. If an
+entry is damaged on every replica, the entries after it could therefore not be applied with their original sequences.
+The journal records the missing facts. It is never fsynced on its own, and a replica works without it.
+
+Each Raft log file has one journal file, which is named by the log's first index.
+"""
+
+from __future__ import annotations
+
+import zlib
+from collections.abc import Callable
+from contextlib import suppress
+from typing import Final, NamedTuple, final
+
+from refjs.storage.codec import Reader, Writer
+from refjs.storage.disk import Disk, DiskError, Unreadable
+from refjs.storage.records import FRAME_SIZE, OVERHEAD, UNSALTED, look, next_record, pack, salt_of
+from refjs.types.units import Seq
+
+_FIELDS: Final = 5
+"""A run of entries has a first index, a length, a term, the sequence before it, and each entry's step."""
+
+
+@final
+class Applied(NamedTuple):
+    """The term of a committed entry, and the stream's last sequence before and after the entry."""
+
+    term: int
+    before: Seq
+    after: Seq
+
+
+@final
+class SequenceJournal:
+    """The journal files in ``directory``."""
+
+    def __init__(self, disk: Disk, directory: str) -> None:
+        self._disk = disk
+        self._directory = directory
+        self._runs: list[int] = []
+        self._next = 0
+        """The index that would extend the last run."""
+        self._term = 0
+        self._step = 0
+
+    def note(self, index: int, term: int, before: Seq, after: Seq) -> None:
+        """Record that the entry ``index`` has been applied."""
+        step = after - before
+        if index == self._next and step == self._step and term == self._term:
+            self._runs[1 - _FIELDS] += 1
+        elif step >= 0:
+            self._runs += [index, 1, term, before, step]
+            self._term, self._step = term, step
+        else:
+            return
+        self._next = index + 1
+
+    def flush(self, first_index: int) -> None:
+        """Append the new facts to the journal of the log file that starts at ``first_index``."""
+        if self._runs:
+            name, writer = f"{self._directory}/{first_index}", Writer()
+            writer.u64s(self._runs)
+            self.discard()
+            with suppress(DiskError):  # The journal is optional, and a write to the log reports a failed disk.
+                self._disk.append(name, pack(salt_of(name), zlib.compress(writer.done(), 1)))
+
+    def discard(self) -> None:
+        """Forget the facts that have not been written."""
+        self._runs, self._next = [], 0
+
+    def read(self, first_index: int) -> dict[int, Applied]:
+        """Return the readable facts about the log file that starts at ``first_index``, by entry index."""
+        name = f"{self._directory}/{first_index}"
+        try:
+            data = self._disk.read(name)
+        except Unreadable:
+            return {}
+        facts: dict[int, Applied] = {}
+        at = next_record(data, 0, len(data), UNSALTED)
+        while at < len(data):
+            record = look(data, at, len(data), UNSALTED)
+            if record.number == salt_of(name):  # Otherwise, the disk has misdirected another group's write.
+                runs = Reader(zlib.decompress(data[at + FRAME_SIZE : at + FRAME_SIZE + record.size])).u64s()
+                for run in range(0, len(runs), _FIELDS):
+                    index, count, term, before, step = runs[run : run + _FIELDS]
+                    for each in range(count):
+                        facts[index + each] = Applied(term, before + each * step, before + (each + 1) * step)
+            at = next_record(data, at + record.size + OVERHEAD, len(data), UNSALTED)
+        return facts
+
+    def first_indexes(self) -> list[int]:
+        """Return the first index of each log file that has a journal."""
+        names = [name.rpartition("/")[2] for name in self._disk.list(f"{self._directory}/")]
+        return [int(name) for name in names if name.isascii() and name.isdigit()]
+
+    def prune(self, is_needed: Callable[[int], bool]) -> None:
+        """Delete the journals whose first index does not satisfy ``is_needed``."""
+        for first_index in self.first_indexes():
+            if not is_needed(first_index):
+                self._disk.remove(f"{self._directory}/{first_index}")
