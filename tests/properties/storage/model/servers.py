@@ -1,0 +1,116 @@
+"""One or three servers on simulated disks, which can lose power after any write."""
+
+from __future__ import annotations
+
+from functools import partial
+from typing import Any, Final, cast
+
+from refjs.broker.broker import Broker
+from refjs.cluster.events import NodeEffect, NodeEvent, PeerFound, PeerLost
+from refjs.cluster.node import Node
+from refjs.cluster.replica_health import ReplicaHealth
+from refjs.engine.events import SyncDisk
+from refjs.engine.options import BrokerOptions
+from refjs.jetstream.streams.stream_host import StreamHost
+from refjs.storage.cipher import Keyring
+from refjs.types.rng import Rng
+from refjs.types.units import SECOND, Nanos, ServerId
+from sim.world.disk import Fate, PowerCut, SimDisk
+from sim.world.world import World
+from tests.support.cluster_net import SYNC, ClusterNet
+
+STREAM: Final = "/S-"
+
+
+class Standalone:
+    """A standalone broker with the part of ``Node``'s interface that ``ClusterNet`` uses."""
+
+    def __init__(self, broker: Broker) -> None:
+        self.broker = broker
+        self.step = broker.step
+        self.check_invariants = broker.check_invariants
+
+    def next_deadline(self) -> Nanos:
+        return self.broker.next_deadline() or 1 << 62
+
+
+class Servers(ClusterNet):
+    """A standalone server if ``size`` is 1, and otherwise a cluster."""
+
+    def __init__(self, size: int, seed: int, keys: Keyring, *, sync_always: bool, **options: Any) -> None:  # noqa: ANN401 - those of ClusterNet
+        self.is_cluster = size > 1
+        self.sync_always = sync_always
+        self.drives = {f"n{number}": SimDisk(World(seed), Rng(seed + number)) for number in range(1, size + 1)}
+        self.fate = Fate.LOST
+        """What the next power failure leaves of the unsynced writes."""
+        super().__init__(size, seed=seed, keys=keys, **options)
+
+    def start(self, name: str) -> Node:
+        self.failing[name] = self.drives[name]
+        if not self.is_cluster:
+            options = BrokerOptions(server_name=name, sync_always=self.sync_always, in_parts=self._in_parts)
+            broker = Broker(options, now=self.now, seed=self._rng.next64(), disk=self.drives[name], keys=self.keys)
+            self.nodes[name] = cast("Node", Standalone(broker))
+            return self.nodes[name]
+        node = super().start(name)
+        for other in [each for each in self.nodes if each != name]:
+            self.step(other, PeerFound(ServerId(name)))
+            self.step(name, PeerFound(ServerId(other)))
+        return node
+
+    def kill(self, name: str) -> None:
+        super().kill(name)
+        for other in list(self.nodes):
+            self.step(other, PeerLost(ServerId(name)))
+
+    def cut_power(self, name: str) -> None:
+        """Kill a server and discard writes that it had not fsynced."""
+        self.drives[name].fail_power(self.fate)
+        if name in self.nodes:
+            self.kill(name)
+
+    def step(self, name: str, event: NodeEvent) -> None:
+        if name in self.nodes:
+            try:
+                super().step(name, event)
+            except PowerCut:
+                self.cut_power(name)
+        self.sent.clear()
+
+    def _perform(self, name: str, effect: NodeEffect) -> None:
+        if isinstance(effect, SyncDisk):
+            drive = self.drives[name]
+            self._later(SYNC, partial(_complete_sync, drive, drive.generation, drive.written))
+        super()._perform(name, effect)
+
+    def hosts(self) -> dict[str, StreamHost]:
+        """Return the stream's replica on each running server that has one."""
+        running = {name: node.broker.jetstream for name, node in self.nodes.items()}
+        accounts = {name: each.streams.get("$G") for name, each in running.items() if each is not None}
+        return {name: each.hosts["S"] for name, each in accounts.items() if each is not None and "S" in each.hosts}
+
+    def serving(self) -> str:
+        """Return the server that serves the stream, or an empty string."""
+        return next((name for name, host in self.hosts().items() if host.leading and host.log.leads()), "")
+
+    def is_settled(self) -> bool:
+        """Return whether the stream has a leader, and all running replicas are intact and have applied its log."""
+        if not self.serving() or not self.is_cluster:
+            return bool(self.serving())
+        groups = self.groups(STREAM)
+        if len(groups) < min(len(self.nodes), len(self.hosts()[self.serving()].assignment.peers)):
+            return False
+        last = groups[self.serving()].raft.last_index
+        is_current = all(each.raft.state.applied == last and not each.touched for each in groups.values())
+        return (
+            bool(self.leader()) and is_current and all(each.health is ReplicaHealth.WHOLE for each in groups.values())
+        )
+
+    def settle(self) -> None:
+        """Let time pass until ``is_settled``."""
+        assert self.run_until(self.is_settled, 120 * SECOND), "the stream has no leader, or a replica does not recover"
+
+
+def _complete_sync(drive: SimDisk, generation: int, written: int) -> None:
+    if drive.generation == generation:
+        drive.complete(written)

@@ -1,0 +1,77 @@
+"""Fixed seeds of the model-based test of storage, and proof that it finds the faults of version 0.3.0."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+import pytest
+
+from refjs.replica.stream_bodies import StreamBodies
+from refjs.storage.body_store import BodyStore
+from refjs.stream import message_index, paging
+from refjs.stream.message_index import MessageIndex
+from refjs.stream.store import MessageStore
+from refjs.types.message import StoredMessage
+from tests.properties.storage.model.trace import play
+
+pytestmark = pytest.mark.long  # The traces patch the core's constants, which a compiled core does not allow.
+
+
+@pytest.mark.req("STR-SEQ-004", "STR-MDEL-001", "CLU-REC-001", "CLU-REC-010")
+@pytest.mark.parametrize("seed", range(12))
+def test_a_random_trace_leaves_exactly_the_messages_of_the_model(seed: int) -> None:
+    """No trace loses a message, keeps an erased one, or leaks disk space or memory."""
+    play(seed)
+
+
+def forget_bounds_after_empty_messages(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Give an empty message the location 0, which resets the lowest segment of its page, and trust that bound."""
+    store_bodies = paging._store_bodies
+
+    def store_without_empty(body_store: BodyStore, messages: list[StoredMessage]) -> None:
+        store_bodies(body_store, [each for each in messages if each.size])
+        for each in messages:
+            each.location *= each.size > 0
+
+    def include(page: message_index._Page, segment: int) -> None:
+        page.lowest, page.highest = min(page.lowest, segment) if page.lowest else segment, max(page.highest, segment)
+
+    monkeypatch.setattr(paging, "_store_bodies", store_without_empty)
+    monkeypatch.setattr(message_index._Page, "include", include)
+    monkeypatch.setattr(StreamBodies, "is_fully_counted", lambda *_: True)
+
+
+def keep_index_copies_together(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Write both copies of an index page into the same file, and never rebuild a page."""
+
+    def save_twice(store: MessageStore) -> None:
+        paging.spill_to_disk(store)
+        assert store.pages is not None
+        store.pages._put([page for page in store.pages._loaded.values() if page.changes], twice=True)
+
+    monkeypatch.setattr(paging, "save_all", save_twice)
+    monkeypatch.setattr(message_index, "_SEPARATED_MAX", 0)
+    monkeypatch.setattr(MessageIndex, "_check_twin", lambda *_: None)
+    monkeypatch.setattr(StreamBodies, "segments_between", lambda *_: [])
+
+
+@pytest.mark.parametrize(
+    ("revert", "features", "symptom"),
+    [
+        (forget_bounds_after_empty_messages, "burst empty erase", "lost or changed"),
+        (keep_index_copies_together, "burst erase damage", "were damaged"),
+    ],
+    ids=["empty message", "index copies"],
+)
+def test_the_search_finds_a_reverted_fix(
+    monkeypatch: pytest.MonkeyPatch, revert: Callable[[pytest.MonkeyPatch], None], features: str, symptom: str
+) -> None:
+    """Random traces lose messages again if the fix is taken out."""
+
+    def search() -> None:
+        for seed in range(300):
+            play(seed, only=frozenset(features.split()))
+
+    revert(monkeypatch)
+    with pytest.raises(AssertionError, match=symptom):
+        search()
