@@ -4,4 +4,4 @@
 packages in lower layers.
 """
 
-__version__ = "0.3.0"
+__version__ = "0.4.0"

@@ -274,7 +274,7 @@ def test_the_command_explains_itself() -> None:
     help_text = refjs("--help")
     assert (help_text.returncode, help_text.stderr) == (0, "")
     assert "refjs serve -js -p 4222" in help_text.stdout
-    assert refjs("--version").stdout == f"refjs 0.3.0 (behaves as nats-server v2.15.4)\ncore {CORE}\n"
+    assert refjs("--version").stdout == f"refjs 0.4.0 (behaves as nats-server v2.15.4)\ncore {CORE}\n"
     wrong = refjs("nonsense")
     assert (wrong.returncode, wrong.stderr.count("\n")) == (2, 1)
     assert refjs("serve", "--version").stdout == "nats-server: v2.15.4\n"
