@@ -26,6 +26,7 @@ from refjs.server.machine.syncs import (
     copy_file,
     open_file,
     reported,
+    temporary_for,
     write_all,
 )
 from refjs.storage.disk import DiskError, NotAllowed
@@ -103,7 +104,7 @@ class FileDisk:
         except DiskError:
             os.close(self._lock)
             raise
-        _remove_empty_directories(root / "streams")
+        _remove_leftovers(root / "streams")
 
     def append(self, name: str, data: bytes) -> None:
         """Append ``data`` to the file ``name``. If only part of the data is written, the append is rolled back."""
@@ -186,8 +187,7 @@ class FileDisk:
         """
         path = self._path(name)
         self._forget(name)
-        temporary = path.with_name(path.name + TEMPORARY)
-        with reported("write", path):
+        with reported("write", path), temporary_for(path) as temporary:
             self._make_directory(path.parent)
             descriptor = self._open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
             try:
@@ -231,7 +231,8 @@ class FileDisk:
     def list(self, prefix: str) -> list[str]:
         """Return the sorted file names that start with ``prefix``.
 
-        An unreadable directory raises an error instead of being treated as empty.
+        An unreadable directory raises an error instead of being treated as empty. Temporary files are removed on the
+        way. A server lists its files at startup anyway, so this cleanup needs no scan of its own.
         """
         start = self.root / prefix.rpartition("/")[0]
 
@@ -247,8 +248,8 @@ class FileDisk:
                 if beginning and Path(directory) == start:
                     folders[:] = [folder for folder in folders if folder.startswith(beginning)]
                 relative = Path(directory).relative_to(self.root)
-                names += [(relative / file).as_posix() for file in files if file not in _OURS]
-        return sorted(name for name in names if name.startswith(prefix) and not name.endswith(TEMPORARY))
+                names += [(relative / file).as_posix() for file in _sweep(directory, files) if file not in _OURS]
+        return sorted(name for name in names if name.startswith(prefix))
 
     def begin_sync(self) -> PendingSync:
         """Start an fsync of all data written so far.
@@ -415,10 +416,22 @@ def _hard_link(path: Path, target: Path) -> bool:
     return True
 
 
-def _remove_empty_directories(root: Path) -> None:
-    """Remove the empty directories that deleted streams left under ``root``."""
+def _sweep(directory: str, files: list[str]) -> list[str]:
+    """Remove the temporary files among ``files``, and return the other names.
+
+    Only a killed process leaves a temporary file. The file can hold a message that has been erased since.
+    """
+    for file in files:
+        if file.endswith(TEMPORARY):
+            with suppress(OSError):  # A stream whose directory is read-only reports that itself.
+                Path(directory, file).unlink()
+    return [file for file in files if not file.endswith(TEMPORARY)]
+
+
+def _remove_leftovers(root: Path) -> None:
+    """Remove the temporary files and the empty directories that deleted streams left under ``root``."""
     for directory, _, files in os.walk(root, topdown=False):
-        if not files:
+        if not _sweep(directory, files):
             with suppress(OSError):  # Removing a directory fails if it still has subdirectories.
                 Path(directory).rmdir()
 

@@ -94,14 +94,25 @@ def _open_for_sync(path: Path) -> int:
     return open_file(path, os.O_RDONLY if POSIX else os.O_RDWR)
 
 
+@contextmanager
+def temporary_for(path: Path) -> Iterator[Path]:
+    """Yield the path of the file that will replace ``path``. If the block fails, remove that file."""
+    temporary = path.with_name(path.name + TEMPORARY)
+    try:
+        yield temporary
+    except BaseException:
+        with suppress(OSError):  # The first error is the one to report.
+            temporary.unlink()
+        raise
+
+
 def copy_file(path: Path, target: Path) -> None:
     """Atomically replace ``target`` with an fsynced copy of ``path``.
 
     Raise ``Unreadable`` if ``path`` cannot be read. To make the replacement durable, the caller must fsync the
     directory that contains ``target``.
     """
-    temporary = target.with_name(target.name + TEMPORARY)
-    try:
+    with temporary_for(target) as temporary:
         copy = open_file(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
         try:
             with path.open("rb") as file:
@@ -111,8 +122,6 @@ def copy_file(path: Path, target: Path) -> None:
         finally:
             os.close(copy)
         temporary.replace(target)
-    finally:
-        temporary.unlink(missing_ok=True)
 
 
 def write_all(descriptor: int, data: bytes) -> None:
@@ -156,9 +165,11 @@ class StoreSyncs:
     def sync_remains(self) -> None:
         """Fsync all existing files of the store once, because a killed process may have left unsynced data.
 
-        No other fsync of the store runs until all existing files have been fsynced. An unreadable file is skipped, and
-        its error is reported when the store later reads the file. Raise ``DiskError`` if the process cannot open files
-        at all.
+        The store's parent directories are fsynced too, because this process or a killed one may have created them.
+
+        No batch of fsyncs finishes until all existing files have been fsynced. An unreadable file is skipped, and its
+        error is reported when the store later reads the file. Raise ``DiskError`` if the process cannot open files at
+        all.
         """
         with self._lock:
             if self._are_remains_durable:
@@ -167,6 +178,8 @@ class StoreSyncs:
                 for directory, _, files in os.walk(self.root):
                     for path in (Path(directory), *(Path(directory) / file for file in files)):
                         self.sync_path(path)
+                for parent in _parents_of(self.root):
+                    self.sync_path(parent)
             self._are_remains_durable = True
 
     def sync_written(self, path: Path) -> None:
@@ -204,12 +217,23 @@ class StoreSyncs:
         The list of failed fsyncs does not have to survive a power failure. A power failure clears the page cache, so
         the next process can read only data that really reached the disk.
         """
+        if not path.is_relative_to(self.root):  # A parent of the store is fsynced again at every start.
+            return
         with suppress(OSError):
             descriptor = open_file(self.root / UNSYNCED, os.O_WRONLY | os.O_CREAT | os.O_APPEND)
             try:
                 write_all(descriptor, os.fsencode(path.relative_to(self.root)) + b"\0")
             finally:
                 os.close(descriptor)
+
+
+def _parents_of(root: Path) -> list[Path]:
+    """Return the directories above ``root`` on the same file system. Another file system may not support fsync."""
+    try:
+        device = root.stat().st_dev
+        return [parent for parent in root.resolve().parents if parent.stat().st_dev == device]
+    except (FileNotFoundError, PermissionError):
+        return []
 
 
 @final
@@ -235,12 +259,12 @@ class PendingSync:
         """
         with self._running:
             try:
-                self._syncs.sync_remains()
                 for descriptor, path in self._descriptors:
                     self._syncs.sync(descriptor, path)
             finally:
                 for descriptor, _ in self._descriptors:
                     os.close(descriptor)
+            self._syncs.sync_remains()  # This needs the descriptors that were just closed.
             for path in self._later:
                 self._syncs.sync_written(path)
             self._syncs.check()
