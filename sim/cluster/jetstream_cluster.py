@@ -262,7 +262,7 @@ class _Machine(Machine[NodeEvent]):
             if state is not None:
                 self._cluster.auditor.look(self._server.name, group.name, group.raft.state.applied, state)
         if self._cluster.as_served:
-            check_leaks(self._cluster.history, self._server.name, self._server.disk, self.node)
+            check_leaks(self._cluster.history, self._server.name, self._server.disk, self.node, self.configuration.keys)
 
     def _read_disk(self, node: Node) -> None:
         """Compare each group's in-memory state with the state that a restart would recover from disk."""

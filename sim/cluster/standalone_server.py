@@ -260,7 +260,7 @@ class StandaloneServer(Served):
         for host in self._machine.hosts():
             self._auditor.look(self._server.name, host.assignment.group, 0, host.replica)
         for broker in self._living().values():
-            check_leaks(self.history, self._server.name, self._server.disk, broker)
+            check_leaks(self.history, self._server.name, self._server.disk, broker, self._machine.configuration.keys)
 
     def _port(self, server: str) -> Port:
         return self._machine.port

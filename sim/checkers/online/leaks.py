@@ -6,7 +6,7 @@ Clients cannot observe a disk or memory leak until the disk is full or the proce
 from __future__ import annotations
 
 import gc
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from types import CodeType, FunctionType, ModuleType
 from typing import Final
 
@@ -22,9 +22,11 @@ from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.replica import stream_log
 from refjs.replica.replica import Replica
 from refjs.replica.stream_bodies import StreamBodies
+from refjs.storage.cipher import Keyring
 from refjs.storage.compressed_disk import SUFFIX
 from refjs.storage.memory import MemoryDisk
 from refjs.storage.segments import Segments
+from sim.checkers.online.plain_files import read_plain
 from sim.histories.history import History
 from sim.histories.records import Erased, LeaksChecked
 from sim.world.disk import SimDisk
@@ -45,7 +47,7 @@ _STATES: Final = (StreamHost, Replica, ConsumerHost, Consumer)
 _NOT_ENTERED: Final = (type, ModuleType, CodeType, SimDisk, bytes, str, int)
 
 
-def check_leaks(history: History, server: str, disk: SimDisk, core: Broker | Node) -> None:
+def check_leaks(history: History, server: str, disk: SimDisk, core: Broker | Node, keys: Keyring) -> None:
     """Record a server's leaked files and objects.
 
     A server with a damaged disk is skipped, because the server may keep damaged files for the operator to inspect.
@@ -61,7 +63,8 @@ def check_leaks(history: History, server: str, disk: SimDisk, core: Broker | Nod
         folders = [f"streams/{each.group}" for each in broker.jetstream.assignments()]
     found = [*_left_on_disk(disk, folders), *_left_in_memory(core, hosts)]
     found += [what for host in hosts for what in _wasted(disk, host)]
-    found += _erased(disk, [each.text for each in history.of(Erased)])
+    erased = [each.text for each in history.of(Erased)]
+    found += find_erased(disk.files(""), keys, erased) if erased else []
     history.add(LeaksChecked(history.now, server, tuple(found)))
 
 
@@ -74,9 +77,10 @@ def _left_on_disk(disk: SimDisk, folders: list[str]) -> list[str]:
     ][:1]
 
 
-def _erased(disk: SimDisk, texts: list[str]) -> list[str]:
-    files = disk.files("") if texts else {}
-    return [f"the erased {text!r} in {name}" for text in texts for name in files if text.encode() in files[name]]
+def find_erased(files: Mapping[str, bytes], keys: Keyring | None, texts: list[str]) -> list[str]:
+    """Describe each of ``texts`` that a file still holds, even in compressed or encrypted form."""
+    plain = read_plain(files, keys)
+    return [f"the erased {text!r} in {name}" for text in texts for name in plain if text.encode() in plain[name]]
 
 
 def _wasted(disk: SimDisk, host: StreamHost) -> Iterator[str]:
