@@ -369,6 +369,10 @@ class Wal:
         salt = _salt(self._log, _HEADER.unpack_from(data.ljust(_HEADER.size, b"\0"))[2])
         return salt if next_record(data, _HEADER_SIZE, len(data), salt) < len(data) else UNSALTED
 
+    def salt_from(self, first_index: int) -> int:
+        """Return the salt of a file of this log that begins at ``first_index``."""
+        return _salt(self._log, first_index)
+
     def last_found(self) -> int:
         """Return the highest record index in this log or in the preserved copy of its damaged file."""
         data, last = self._readable(f"{self.name}{_ASIDE}"), self.next_index - 1
