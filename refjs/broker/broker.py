@@ -483,4 +483,5 @@ def _local_logs(options: BrokerOptions, disk: Disk | None, keys: Keyring | None)
         options.server_name,
         keys if keys is not None else NoKeys(),
         sync_always=options.sync_always,
+        accounts=[account.name for account in options.security.accounts],
     )

@@ -60,7 +60,8 @@ class DetachedLogs(LocalLogs):
     """The logs of a standalone server, plus the Raft groups on its disk that have no other member."""
 
     def __init__(self, options: BrokerOptions, disk: Disk, keys: Keyring, rng: Rng, now: Nanos) -> None:
-        super().__init__(disk, options.server_name, keys, sync_always=options.sync_always)
+        accounts = [account.name for account in options.security.accounts]
+        super().__init__(disk, options.server_name, keys, sync_always=options.sync_always, accounts=accounts)
         me = ServerId(options.server_name)
         self.member = ClusterOptions(me, [me], joins=True)
         self.cluster = ClusterLogs(self.member, disk, keys, Roster(me, [], _no_status, [], now), rng, now)

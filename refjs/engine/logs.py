@@ -11,7 +11,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Container, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from refjs.errors import table
 from refjs.errors.table import ApiError
@@ -154,10 +154,6 @@ def fault_of(error: Exception) -> str:
     return "it needs another key or a later version" if isinstance(error, WrongKey) else "its log is damaged"
 
 
-_UNASSIGNED: Final = "unborn/"
-"""The directory of the marker files that identify streams whose restore has not yet completed."""
-
-
 class LocalLogs(Logs):
     """The logs of a standalone server, which keeps file streams on ``disk`` and memory streams in memory.
 
@@ -167,7 +163,11 @@ class LocalLogs(Logs):
 
     gathers = True
 
-    def __init__(self, disk: Disk, server_name: str, keys: Keyring, *, sync_always: bool = False) -> None:
+    def __init__(
+        self, disk: Disk, server_name: str, keys: Keyring, *, sync_always: bool = False, accounts: Sequence[str] = ()
+    ) -> None:
+        """``accounts`` names the configured accounts, which a repair of the metadata log may need."""
+        self._accounts = accounts
         self._disk = disk
         self._keys = keys
         self._server_name = server_name
@@ -203,21 +203,35 @@ class LocalLogs(Logs):
         from refjs.storage.log import DurableLog
         from refjs.storage.store_format import standalone_meta
 
-        file, cipher = standalone_meta(self._disk, self._keys)
+        self._repair_meta()
+        file, cipher = standalone_meta(self._disk, self._keys)  # A repaired log may still need the current key.
         log, held = DurableLog.open(self._disk, file, MetadataCodec(), cipher)
-        if log.damage is not None:
-            self._lines.append(LogLine(Level.ERROR, f"JetStream log {log.damage}; the log accepts no new entries"))
-        elif log.torn_bytes:
+        if log.torn_bytes:
             text = f"JetStream log {file}: truncated the last {log.torn_bytes} bytes, which were never fsynced"
             self._lines.append(LogLine(Level.WARN, text))
-        elif not log.last_index and self._disk.list("streams/"):
-            text = f"JetStream log {file} is missing, so the streams in streams/ cannot be loaded"
-            self._lines.append(LogLine(Level.ERROR, f"{text}; their files are left untouched"))
         if log.repaired:
             self._lines.append(LogLine(Level.WARN, f"JetStream log {log.repaired}"))
         known: list[tuple[int, MetaEntry]] = [(0, each) for each in read_assignments(log.snapshot)]
         self._known = {entry.group for _, entry in known + held if isinstance(entry, AssignStream)}
         return log, known + held
+
+    def _repair_meta(self) -> None:
+        """Repair the metadata log if it is damaged or missing (CFG-JS-011, CFG-JS-012)."""
+        from refjs.replica.metadata_salvage import UNIDENTIFIED, SalvagedLog
+        from refjs.storage.store_format import has_standalone_meta, standalone_meta
+
+        disk, keys = self._disk, self._keys
+        if not has_standalone_meta(disk):
+            if not disk.list("streams/"):
+                return
+            from refjs.replica.metadata_repair import check_keys
+
+            check_keys(disk, keys)
+        log = SalvagedLog(disk, *standalone_meta(disk, keys))
+        if log.problem or log.is_torn or log.is_missing or disk.list(UNIDENTIFIED):
+            from refjs.replica.metadata_repair import MetadataRepair
+
+            self._lines += MetadataRepair(disk, keys, log, self._accounts, self._server_name).run()
 
     def open_group(
         self, assignment: AssignStream, config: StreamConfig, profile: Profile
@@ -255,7 +269,9 @@ class LocalLogs(Logs):
         self._disk.replace(self._unassigned[assignment.group], assignment.group.encode())
 
     def clear_unassigned(self, known: set[str]) -> None:
-        for note in self._disk.list(_UNASSIGNED):
+        from refjs.replica.metadata_salvage import UNASSIGNED
+
+        for note in self._disk.list(UNASSIGNED):
             with suppress(Unreadable):
                 group = self._disk.read(note).decode(errors="replace")
                 # Ignore a damaged marker file, because a truncated group name could match the files of every stream.
@@ -343,4 +359,6 @@ class LocalLogs(Logs):
 
 def _note_of(group: str) -> str:
     """Return the name of the marker file for a group whose stream is not in the metadata yet."""
-    return f"{_UNASSIGNED}{group.rpartition('-')[2]}"
+    from refjs.replica.metadata_salvage import UNASSIGNED
+
+    return f"{UNASSIGNED}{group.rpartition('-')[2]}"

@@ -252,6 +252,7 @@ _FINALIZE_STREAM: Final = 4
 _ASSIGN_UPLOADED: Final = 5
 _REMOVE_GROUP: Final = 6
 _IN_TERM: Final = 8
+_LEGIBLE_MAX: Final = 100
 
 
 @final
@@ -306,6 +307,13 @@ class MetadataCodec:
         entry = _read_entry(reader)
         reader.end()
         return entry
+
+
+def legible(name: str) -> str:
+    """Sanitize a client-chosen name so that it is safe to use in a file name (STR-CFG-001)."""
+    return "".join(
+        char if char.isascii() and (char.isalnum() or char in "$_-") else "_" for char in name[:_LEGIBLE_MAX]
+    )
 
 
 def write_assignments(assignments: list[AssignStream]) -> bytes:

@@ -19,9 +19,9 @@ from refjs.storage.log import DurableLog
 from refjs.types.config import StreamConfig
 from refjs.types.profile import Profile
 
-_UNFINISHED: Final = "unfinished"
-_KEPT: Final = "kept"
-"""The name of the marker file for an old directory that is kept because some of its data could not be copied."""
+UNFINISHED: Final = "unfinished"
+KEPT: Final = "kept"
+"""The name of the marker file for an old directory that is not served, but may hold the only copy of some data."""
 
 
 def encrypted_groups(disk: Disk) -> Container[str]:
@@ -79,7 +79,7 @@ class StreamFiles:
     def _is_there(self, key: str) -> bool:
         """Return whether a complete copy of the stream is stored under ``key``."""
         files = self._files(key)
-        return bool(files) and f"{self._directory(key)}/{_UNFINISHED}" not in files
+        return bool(files) and f"{self._directory(key)}/{UNFINISHED}" not in files
 
     def _look_for_others(self, encrypted: Callable[[], Container[str]]) -> None:
         """Raise ``WrongKey`` if an existing stream is encrypted with a key that is not configured."""
@@ -102,7 +102,7 @@ class StreamFiles:
         former.open(config, self._assignment.timestamp, profile)
         log = self._begin(config, profile)
         if not log.take_over(former):
-            self._disk.replace(f"{self._directory(key)}/{_KEPT}", b"1")
+            self._disk.replace(f"{self._directory(key)}/{KEPT}", b"1")
         self._finish(log)
         self._clear_former()
         return log
@@ -123,7 +123,7 @@ class StreamFiles:
         """Create an empty log under the current key, after removing any files left by an interrupted copy."""
         key = self._keys.current
         self._clear(key)
-        self._disk.replace(f"{self._directory(key)}/{_UNFINISHED}", b"1")
+        self._disk.replace(f"{self._directory(key)}/{UNFINISHED}", b"1")
         log = self._log(key)
         log.open(config, self._assignment.timestamp, profile)
         return log
@@ -132,19 +132,19 @@ class StreamFiles:
         """Fsync the stream's new directory, and then remove the file that marks the copy as unfinished."""
         log.write()
         self._disk.sync_now()
-        self._disk.remove(f"{self._directory(self._keys.current)}/{_UNFINISHED}")
+        self._disk.remove(f"{self._directory(self._keys.current)}/{UNFINISHED}")
         self._disk.sync_now()
 
     def _clear_former(self) -> None:
         """Remove the stream's directories for previous keys, unless they hold data that could not be copied."""
         for key in self._keys.former:
             files = self._files(key)
-            if files and f"{self._directory(key)}/{_KEPT}" not in files:
+            if files and f"{self._directory(key)}/{KEPT}" not in files:
                 self._clear(key)
 
     def _clear(self, key: str) -> None:
         """Remove a stream's directory, marking it as unfinished first so that a partly removed copy is ignored."""
-        marker = f"{self._directory(key)}/{_UNFINISHED}"
+        marker = f"{self._directory(key)}/{UNFINISHED}"
         files = [name for name in self._files(key) if name != marker]
         if files:
             self._disk.replace(marker, b"1")

@@ -365,7 +365,7 @@ class Server:
             raise StartError("Can't start JetStream: storage directory is not a directory")
         from refjs.server.store.opening import open_store
 
-        self._disk = open_store(self.options, self._store_keys(), self.name, self.log)
+        self._disk = open_store(self.options, self.log)
         if not self.options.store_dir:
             self.log.write(Level.WARN, "Temporary storage directory used, data could be lost on system reboot")
         self.log.note("---------------- JETSTREAM ----------------")

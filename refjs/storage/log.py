@@ -137,8 +137,9 @@ class DurableLog(Log[E]):
     ``DiskError``.
     """
 
-    def __init__(self, wal: Wal, codec: Codec[E]) -> None:
+    def __init__(self, disk: Disk, wal: Wal, codec: Codec[E]) -> None:
         """Wrap a ``wal`` that has already been recovered. Callers normally use ``open`` instead."""
+        self._disk = disk
         self._wal = wal
         self._codec = codec
         self._committed: list[tuple[int, E]] = []
@@ -156,7 +157,7 @@ class DurableLog(Log[E]):
         wal = Wal(disk, name, cipher)
         recovery = wal.recover()
         wal.migrate(recovery)
-        log = DurableLog(wal, codec)
+        log = DurableLog(disk, wal, codec)
         log.torn_bytes, log.snapshot, log.repaired = recovery.torn_bytes, recovery.checkpoint, recovery.repaired
         entries: list[tuple[int, E]] = []
         for number, data in enumerate(recovery.records):
@@ -197,5 +198,7 @@ class DurableLog(Log[E]):
         return self.damage is None and self._wal.size > _LONG + 2 * len(self.snapshot)
 
     def compact(self, snapshot: bytes) -> None:
+        # The snapshot forgets the deleted streams, so a power failure must not bring their files back.
+        self._disk.sync_now()
         self._wal.reset(self._wal.next_index, snapshot, [])
         self.snapshot = snapshot

@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable
 from sys import intern
-from typing import TYPE_CHECKING, Final, final
+from typing import TYPE_CHECKING, final
 
 from refjs.account.account import Account
 from refjs.engine.server_quota import ServerQuota
 from refjs.jetstream.account_quota import AccountQuota
 from refjs.jetstream.api.request_order import RequestOrder
 from refjs.jetstream.stream_totals import Reservations
-from refjs.replica.metadata_entries import AssignStream
+from refjs.replica.metadata_entries import AssignStream, legible
 from refjs.subject.grammar import collides, is_valid_pattern
 from refjs.subject.interest import Interest
 from refjs.types.config import StreamConfig
@@ -21,8 +21,6 @@ from refjs.types.rng import Rng
 if TYPE_CHECKING:
     from refjs.jetstream.streams.stream_host import StreamHost
     from refjs.stream.stream import Stream
-
-_LEGIBLE_MAX: Final = 100
 
 
 @final
@@ -166,10 +164,3 @@ class AccountStreams:
 def _origin(config: StreamConfig) -> str:
     """Return the name of the stream in the same account that ``config`` mirrors, or an empty string."""
     return config.mirror.name if config.mirror is not None and config.mirror.external is None else ""
-
-
-def legible(name: str) -> str:
-    """Sanitize a client-chosen name so that it is safe to use in a file name (STR-CFG-001)."""
-    return "".join(
-        char if char.isascii() and (char.isalnum() or char in "$_-") else "_" for char in name[:_LEGIBLE_MAX]
-    )

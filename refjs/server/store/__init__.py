@@ -1,6 +1,5 @@
-"""The checks and repairs that run on a store directory before JetStream opens it.
+"""The checks that run on a store directory before JetStream opens it.
 
-- ``opening``: opens the store directory, after the following two steps
+- ``opening``: opens the store directory, after the following check
 - ``foreign``: recognizes the files of nats-server
-- ``rebuild``: recreates the metadata log of a standalone server after nats-server has deleted it
 """

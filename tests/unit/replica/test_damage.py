@@ -64,15 +64,14 @@ def test_a_damaged_note_of_a_restore_removes_no_stream(note: bytes) -> None:
 
 @pytest.mark.req("STR-API-001")
 @pytest.mark.parametrize("endpoint", [b"INFO", b"STREAM.NAMES", b"STREAM.INFO.S", b"CONSUMER.NAMES.S"])
-def test_damaged_metadata_is_answered_for(endpoint: bytes) -> None:
-    """Every request on a server whose metadata is damaged gets an error, and its log says which file is damaged."""
+def test_requests_are_served_after_the_metadata_was_damaged(endpoint: bytes) -> None:
+    """Every request on a server whose metadata was damaged is served, and its log says which file was damaged."""
     server, disk = _with_stream()
     _flip(disk, META)
     server.restart()
-    error = request(server, b"$JS.API." + endpoint)["error"]
 
-    assert error == {"code": 503, "err_code": 10008, "description": "JetStream system temporarily unavailable"}
-    assert any(line.level is Level.ERROR and META in line.text for line in server.log)
+    assert "error" not in request(server, b"$JS.API." + endpoint)
+    assert any(line.level is Level.WARN and META in line.text for line in server.log)
 
 
 @pytest.mark.req("STR-SEQ-004")
@@ -108,16 +107,13 @@ def _health(server: VirtualServer, **query: str) -> tuple[int, str]:
 
 
 @pytest.mark.req("EVT-MON-007")
-def test_damaged_metadata_is_ill_health() -> None:
-    """Where every request is refused, `/healthz` says why, also to who asks whether JetStream is enabled."""
+def test_a_server_is_healthy_after_its_metadata_was_repaired() -> None:
+    """The repair is complete before the server answers its first health check."""
     server, disk = _with_stream()
     _flip(disk, META)
     server.restart()
 
-    ill = (503, "JetStream is not available: its metadata is damaged")
-    assert [_health(server), _health(server, **{"js-enabled-only": "true"})] == [ill, ill]
-    _errors(server)
-    assert server.log[-1].text == 'Healthcheck failed: "JetStream is not available: its metadata is damaged"'
+    assert [_health(server), _health(server, **{"js-enabled-only": "true"})] == [(200, ""), (200, "")]
 
 
 @pytest.mark.req("STR-SEQ-004", "EVT-MON-007")
@@ -176,14 +172,14 @@ def test_a_stream_without_files_is_told_of() -> None:
     assert len(_errors(server)) == 1
 
 
-def test_metadata_that_is_gone_is_told_of() -> None:
-    """Files of streams that nobody knows any more are named, and stay."""
+def test_missing_metadata_is_rebuilt_and_logged() -> None:
+    """The streams keep their files and their messages."""
     server, disk = _with_stream()
     disk.remove(META)
     before = disk.list("streams/")
     server.restart()
-    (error,) = _errors(server)
-    assert f"{META} is missing" in error
+    assert request(server, b"s", "m") == {"stream": "S", "seq": 4}
+    assert any("metadata log was missing" in line.text for line in server.log)
     assert disk.list("streams/") == before
 
 

@@ -12,12 +12,12 @@ from zipfile import ZipFile
 import pytest
 
 from refjs.account.config import AccountConfig, SecurityConfig
+from refjs.engine.options import BrokerOptions
 from refjs.server.listen import StartError
 from refjs.server.log.logs import Log
 from refjs.server.machine.files import FileDisk
 from refjs.server.options import ServerOptions
 from refjs.server.store.opening import open_store
-from refjs.storage.cipher import Keyring, NoKeys
 from refjs.storage.memory import MemoryDisk
 from refjs.storage.segments import Segments
 from refjs.storage.store_format import STANDALONE_META
@@ -32,11 +32,10 @@ _NATS_MEMBER: Final = ("$SYS/_js_/_meta_/peers.idx",)
 
 
 @contextmanager
-def _opened(home: Path, keys: Keyring | None = None, accounts: tuple[str, ...] = ()) -> Iterator[FileDisk]:
-    security = SecurityConfig(accounts=tuple(AccountConfig(name) for name in accounts))
+def _opened(home: Path) -> Iterator[FileDisk]:
     log = Log(str(home / "log"))
     try:
-        disk = open_store(ServerOptions(store_dir=str(home), security=security), keys or NoKeys(), "n1", log)
+        disk = open_store(ServerOptions(store_dir=str(home)), log)
     finally:
         log.close()
     try:
@@ -138,12 +137,15 @@ def test_own_streams_are_served_beside_foreign_ones(tmp_path: Path) -> None:
 def test_the_metadata_is_rebuilt_from_the_streams(tmp_path: Path, kind: str) -> None:
     """Every stream of a released store, updated or checkpointed, has the same configuration and state afterwards."""
 
-    def streams() -> object:
+    def read_store() -> MemoryDisk:
         copy = MemoryDisk()
-        with _opened(tmp_path, samples.keys_of(kind)) as disk:
+        with _opened(tmp_path) as disk:
             for name in disk.list(""):
                 copy.append(name, disk.read(name))
-        listed = samples.api(samples.lone(copy, kind), "STREAM.LIST")["streams"]
+        return copy
+
+    def streams() -> object:
+        listed = samples.api(samples.lone(read_store(), kind), "STREAM.LIST")["streams"]
         assert len(listed) > 5
         return listed
 
@@ -152,7 +154,9 @@ def test_the_metadata_is_rebuilt_from_the_streams(tmp_path: Path, kind: str) -> 
     before = streams()
     _visit(tmp_path)
     assert streams() == before
-    assert "it was rebuilt from the files of" in (tmp_path / "log").read_text()
+    server = VirtualServer(disk=read_store(), keys=samples.keys_of(kind))
+    server.connect()
+    assert any("it was rebuilt from the files of" in line.text for line in server.log)
 
 
 @pytest.mark.req("CFG-JS-011")
@@ -174,13 +178,13 @@ def test_a_rebuilt_stream_can_be_updated(tmp_path: Path) -> None:
         ("account", ("a b", "a/b"), "several configured accounts match"),
         ("key", (), "a key that is not configured"),
         ("content", (), "its configuration is damaged"),
-        ("twin", (), "a stream of the same name"),
+        ("twin", (), "a newer stream has its name"),
     ],
 )
-def test_an_unidentified_stream_stops_the_start(
+def test_an_unidentified_stream_does_not_block_the_others(
     tmp_path: Path, damage: str, accounts: tuple[str, ...], reason: str
 ) -> None:
-    """If one stream cannot be recovered, the server refuses to start, changes no file and releases the store."""
+    """If one stream cannot be recovered, the server logs why, keeps its files and serves the other streams."""
     _with_streams(tmp_path, "GOOD", "BAD")
     _lose_metadata(tmp_path)
     [bad] = (tmp_path / "jetstream/streams/$G").glob("BAD-*")
@@ -195,7 +199,10 @@ def test_an_unidentified_stream_stops_the_start(
     else:
         _copy_stream(tmp_path, f"streams/$G/{bad.name}", "streams/$G/BAD-00000000")
     before = _files(tmp_path)
-    for _ in range(2):
-        with pytest.raises(StartError, match=reason), _opened(tmp_path, accounts=accounts):
-            pass
-    assert _files(tmp_path) == before
+    options = BrokerOptions(security=SecurityConfig(accounts=tuple(AccountConfig(name) for name in accounts)))
+    with _opened(tmp_path) as disk:
+        server = VirtualServer(options, disk=disk)
+        names = _request(server, b"$JS.API.STREAM.NAMES")["streams"]
+    assert names == (["BAD", "GOOD"] if damage == "twin" else ["GOOD"])
+    assert any(reason in line.text for line in server.log)
+    assert before.items() <= _files(tmp_path).items()
