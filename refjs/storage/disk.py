@@ -9,7 +9,7 @@ and flip bits.
 
 from __future__ import annotations
 
-from typing import Protocol
+from typing import Protocol, runtime_checkable
 
 
 class DiskError(Exception):
@@ -25,6 +25,10 @@ class NotAllowed(DiskError):  # noqa: N818 - named after the condition
 
 class Unreadable(DiskError):  # noqa: N818 - named after the condition
     """No process can read the file, for example because of a bad sector. Other files may still be intact."""
+
+
+class DiskFull(DiskError):  # noqa: N818 - named after the condition
+    """A write failed for lack of space and left the file's contents unchanged, so it can be retried."""
 
 
 class Disk(Protocol):
@@ -62,3 +66,11 @@ class Disk(Protocol):
 
     def list(self, prefix: str) -> list[str]:
         """Return the sorted names of the files that start with ``prefix``."""
+
+
+@runtime_checkable
+class MeasuredDisk(Protocol):
+    """The optional method of a ``Disk`` with which JetStream keeps working on a full disk (``storage.headroom``)."""
+
+    def space(self) -> tuple[int, int] | None:
+        """Return the free bytes and the total bytes of the disk, or None if they are unknown or unlimited."""
