@@ -19,6 +19,7 @@ from refjs.raft.encoding import data_offset, decode_snapshot, encode_snapshot
 from refjs.raft.messages import Entry, Snapshot
 from refjs.replica.entries import GroupEntry
 from refjs.replica.locations import set_locations
+from refjs.replica.reclaim import Reclaimer
 from refjs.replica.replica import Replica
 from refjs.replica.stream_bodies import StreamBodies
 from refjs.storage.body_store import BodyStore
@@ -107,6 +108,9 @@ class GroupBodies(BodyStore):
         self._emptied_to: Seq = 0
         """The stream sequence at which to resume moving messages out of a sparse segment, or 0 if none is left."""
         self._disk = disk
+        self.reclaimer: Reclaimer | None = None
+        """What takes the place of ordinary compaction while the disk is low on space."""
+        self.checkpoint_size = 0
         self.segments = Segments(disk, directory, cipher)
         self._body_store = StreamBodies(self.segments)
 
@@ -140,7 +144,7 @@ class GroupBodies(BodyStore):
         self._parts += 1
         if paging.save_index(store, _PAGES):
             return True
-        self._sparse = self._sparse or self.segments.usage.sparse()
+        self._sparse = self._sparse or (self.segments.usage.sparse() if self.reclaimer is None else 0)
         self._emptied_to = (
             compaction.empty_segment(store, self._sparse, self._emptied_to, _MOVED) if self._sparse else 0
         )
@@ -152,7 +156,7 @@ class GroupBodies(BodyStore):
         The caller must compact the log up to the entry ``applied``, and then call ``compacted``.
         """
         self._begin()
-        sparse = self._sparse if self._parts else self.segments.usage.sparse()
+        sparse = self._sparse if self._parts or self.reclaimer is not None else self.segments.usage.sparse()
         if sparse and (self._emptied_to or not self._parts):
             compaction.empty_segment(replica.stream.store, sparse, self._emptied_to)
         self._parts = self._sparse = self._emptied_to = 0
@@ -167,6 +171,7 @@ class GroupBodies(BodyStore):
         writer.blob(index)
         self.segments.usage.write(writer)
         state = _INDEX_MARK + writer.done()
+        self.checkpoint_size = len(state)
         if self._log is not None:
             self._former_checkpoint = self._log.checkpoint_file
             self._log.checkpoint_as = f"{self._checkpoints}{number}" if len(state) >= _APART_MIN else ""

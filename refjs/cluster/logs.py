@@ -31,6 +31,7 @@ from refjs.replica.metadata_entries import AssignStream, MetadataCodec, MetaEntr
 from refjs.replica.replica import Replica
 from refjs.storage.cipher import Keyring, WrongKey
 from refjs.storage.disk import Disk, DiskError, NotAllowed, Unreadable
+from refjs.storage.headroom import with_headroom
 from refjs.storage.log import ClosedLog, Log
 from refjs.storage.store_format import MARKERS, STANDALONE_META, mark_format
 from refjs.types.config import StreamConfig
@@ -110,7 +111,7 @@ class ClusterLogs(Logs):
         """The last index of the meta log that was on disk when this server started."""
         self._unapplied: list[Entry] = []
         """The meta log entries that were on disk at startup and have not yet been replaced by a snapshot."""
-        self._disk = disk
+        self._disk = self.disk = with_headroom(disk)
         self._rng = rng
         self.now = now
         self.groups: dict[str, Group] = {}

@@ -17,12 +17,14 @@ from typing import Final, final
 from refjs.consumer.entries import Deliver
 from refjs.replica.damaged_state import go_on_without_lost, recount
 from refjs.replica.entries import ForConsumer, GroupCodec, GroupEntry, PublishBatch, Publishes
+from refjs.replica.reclaim import Reclaimer, may_compress
 from refjs.replica.replica import Replica
 from refjs.replica.stream_bodies import MARK, MARK_SIZE, StreamBodies
 from refjs.storage.body_store import SEGMENT_SHIFT, LostBodyError
 from refjs.storage.cipher import Cipher
 from refjs.storage.codec import CorruptData
 from refjs.storage.disk import Disk
+from refjs.storage.headroom import with_headroom
 from refjs.storage.log import Log
 from refjs.storage.records import OVERHEAD, Damage
 from refjs.storage.segments import Hole, Opened, Segments
@@ -84,6 +86,8 @@ class StreamLog(Log[GroupEntry]):
         self._called = called
         self.is_new = True
         """Whether the stream had no data on disk when the log was opened."""
+        self._headroom = with_headroom(disk)
+        self._reclaimer: Reclaimer | None = None
         self._segments = Segments(disk, directory, cipher)
         self.body_store = StreamBodies(self._segments)
         self._codec = GroupCodec()
@@ -297,6 +301,8 @@ class StreamLog(Log[GroupEntry]):
         self._is_touched = self.has_promised = False
         if self._ended:
             return False
+        if self._headroom.is_low or self._reclaimer is not None:
+            return self._flush_when_low()
         entries, self._flushed_to = self._segments.next_index - self._flushed_to, self._segments.next_index
         # Allow a larger segment during compaction, so that the moved messages do not end up in another mostly unused
         # segment.
@@ -323,11 +329,30 @@ class StreamLog(Log[GroupEntry]):
         self._give_back()
         return True
 
+    def _flush_when_low(self) -> bool:
+        """Flush with little disk space left, where the ``Reclaimer`` takes the place of ordinary compaction."""
+        disk, segments = self._headroom, self._segments
+        self._sparse = self._sparse if self._emptied_to else 0  # An erasure must finish only a move that has begun.
+        self.write()
+        if self._erased:
+            self._overwrite()
+        reclaimer = self._reclaimer or Reclaimer(disk, segments, self.replica, lambda: segments.size)
+        reclaimer.step(self.replica, self.checkpoint)
+        self._reclaimer = reclaimer if disk.is_low or reclaimer.is_busy else None
+        if segments.size >= self._size_max() and not disk.is_full:
+            self.checkpoint()
+        if not may_compress(disk):
+            segments.abandon_compression()
+        elif self._has_uncompressed():
+            self.body_store.compress()
+            return True
+        return reclaimer.is_busy
+
     def _has_uncompressed(self) -> bool:
         return self.replica.stream.config.compression is Compression.S2 and self._segments.has_uncompressed()
 
     def _size_max(self) -> int:
-        return max(SEGMENT_MIN, _CHECKPOINTS * self._checkpoint_size)
+        return max(min(SEGMENT_MIN, self._headroom.file_max), _CHECKPOINTS * self._checkpoint_size)
 
     def _has_waste(self) -> bool:
         """Return whether there is unused disk space that should be reclaimed."""
@@ -350,7 +375,8 @@ class StreamLog(Log[GroupEntry]):
 
     def go_on(self) -> None:
         """Request a flush if there is disk space to reclaim or a segment to compress."""
-        if (self._has_waste() or self._has_uncompressed()) and not self._is_touched:
+        is_low = self._headroom.is_low or self._reclaimer is not None
+        if (is_low or self._has_waste() or self._has_uncompressed()) and not self._is_touched:
             self._is_touched = True
             self.touched.append(self)
 
@@ -391,6 +417,7 @@ class StreamLog(Log[GroupEntry]):
         self._has_moved = False
         checkpoint = self.replica.index()
         self._checkpoint_size, self._checkpoint_index = len(checkpoint), self._segments.next_index
+        self._headroom.note_checkpoint(len(checkpoint))
         self._segments.roll(checkpoint)
 
     def shorten_replay(self) -> None:

@@ -30,7 +30,7 @@ from refjs.storage.body_store import SEGMENT_SHIFT, LostBodyError
 from refjs.storage.cipher import Cipher, WrongKey
 from refjs.storage.codec import CorruptData, Reader, Writer
 from refjs.storage.compressed_disk import CONTEXT, CompressedDisk, Compression
-from refjs.storage.disk import Disk, Unreadable
+from refjs.storage.disk import Disk, DiskFull, Unreadable
 from refjs.storage.log_segments import IN_ENTRY, LogSegments, offset_in_file
 from refjs.storage.read_cache import ReadCache
 from refjs.storage.records import (
@@ -465,8 +465,12 @@ class Segments:
                 self._disk.job = self._compression(number, apart)
             if self._disk.job is not None:
                 self._disk.compress()
-        except (CorruptData, Unreadable):
+        except (CorruptData, Unreadable, DiskFull):
             self._disk.abandon()
+
+    def abandon_compression(self) -> None:
+        """Remove the partly compressed file, if there is one. Its segment stays uncompressed until the next start."""
+        self._disk.abandon()
 
     def _compression(self, number: int, apart: bytes) -> Compression | None:
         """Return the job that compresses a segment, or None if the segment is not worth compressing."""
