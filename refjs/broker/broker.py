@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping
 from dataclasses import replace
-from typing import TYPE_CHECKING, assert_never, final
+from typing import TYPE_CHECKING, Final, assert_never, final
 
 from refjs.account.account import Account
 from refjs.account.config import SecurityConfig
@@ -65,12 +65,14 @@ from refjs.storage.disk import Disk, DiskError
 from refjs.storage.memory import MemoryDisk
 from refjs.types.log_line import Level
 from refjs.types.rng import Rng
-from refjs.types.units import ConnId, Nanos
+from refjs.types.units import MILLISECOND, ConnId, Nanos
 from refjs.wire.parser import size_bound
 
 if TYPE_CHECKING:
     from refjs.broker.monitoring.pages import Answer
     from refjs.jetstream.api.jetstream import JetStream
+
+_MEASURE_INTERVAL: Final = 100 * MILLISECOND
 
 
 @final
@@ -131,6 +133,7 @@ class Broker:
 
             ClaimRequests(self.engine, info, self.identities.claimed, self.identities.lookups)
         self._sync_timer = Timer(self._sync)
+        self._measure_at: Nanos = 0
         self._sync_ticket = 0
         self._awaited_ticket = 0
         """The ID of the fsync request that must complete before the logs can reclaim disk space.
@@ -177,10 +180,20 @@ class Broker:
         Timers that are now due will fire on the next call to ``run_until_idle``.
         """
         self.engine.now = max(self.engine.now, now)
+        if now >= self._measure_at:
+            self._measure_disk(now)
+
+    def _measure_disk(self, now: Nanos) -> None:
+        """Measure the free disk space, which other programs change too."""
+        self._measure_at = now + _MEASURE_INTERVAL
+        if self.jetstream is not None and not self.jetstream.ended:
+            self.engine.logs.disk.refresh()
 
     def take(self, event: Event, now: Nanos) -> None:
         """Handle ``event``, but leave any follow-up work for a later call to ``run_until_idle``."""
         self.engine.now = max(self.engine.now, now)
+        if now >= self._measure_at:
+            self._measure_disk(now)
         if isinstance(event, Received):  # Under mypyc, isinstance is faster than a match statement.
             self.clients.receive(event.conn, event.operations)
             self.engine.router.speaker = None
@@ -360,6 +373,7 @@ class Broker:
     def flush(self) -> list[Effect]:
         """Return the effects that have accumulated, including one write for each connection with pending output."""
         self._write_logs()
+        self.engine.logs.disk.accepted = 0
         if self.engine.logs.gathers and self.engine.logs.take_sync():
             self._ask_for_sync()
             self._awaited_ticket = self._sync_ticket

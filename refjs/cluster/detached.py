@@ -64,7 +64,7 @@ class DetachedLogs(LocalLogs):
         super().__init__(disk, options.server_name, keys, sync_always=options.sync_always, accounts=accounts)
         me = ServerId(options.server_name)
         self.member = ClusterOptions(me, [me], joins=True)
-        self.cluster = ClusterLogs(self.member, disk, keys, Roster(me, [], _no_status, [], now), rng, now)
+        self.cluster = ClusterLogs(self.member, self.disk, keys, Roster(me, [], _no_status, [], now), rng, now)
         self.stored: list[AssignStream] = []
         """The cluster's streams that have files on this disk."""
         self.served: dict[tuple[str, str], AssignStream] = {}
@@ -78,7 +78,7 @@ class DetachedLogs(LocalLogs):
         self.cluster.take_lines()  # Its warning about standalone streams does not apply.
         meta = self.cluster.groups[META]
         meta.dropped = True
-        histories = [each for each in _histories(meta) if self._disk.list(f"{each[0].group}/")]
+        histories = [each for each in _histories(meta) if self.disk.list(f"{each[0].group}/")]
         self.member.me = self._name_in_cluster(meta, histories)
         for history in histories:
             self.stored.append(history[-1])

@@ -29,6 +29,7 @@ from refjs.cluster.events import (
     SendPeer,
     SyncsDone,
 )
+from refjs.cluster.full_disk import look_after_disk
 from refjs.cluster.group import Group
 from refjs.cluster.group_compaction import GroupCompaction
 from refjs.cluster.handover import Handovers
@@ -52,6 +53,7 @@ from refjs.cluster.messages import (
     ServerStatus,
 )
 from refjs.cluster.options import ClusterOptions
+from refjs.cluster.placement import DISK_FULL
 from refjs.cluster.recovery.damaged_replicas import hand_over_sleeping, renew_damaged
 from refjs.cluster.recovery.lost_quorums import LostQuorums
 from refjs.cluster.recovery.membership_manager import MembershipManager
@@ -462,6 +464,7 @@ class Node:
         self._quorum_override.look_after(now)
         renew_damaged(self._logs, now)
         hand_over_sleeping(self._logs, jetstream, self._roster, now)
+        look_after_disk(self._logs, self._roster, now)
         if self._is_retiring:
             self._hand_over()  # this server may have won elections since it began to shut down
         for group in self._logs.groups.values():
@@ -477,7 +480,7 @@ class Node:
             self.cluster.me,
             self.broker.options.cluster_name,
             self.cluster.tags,
-            free_storage=room[StorageKind.FILE],
+            free_storage=DISK_FULL if self._logs.disk.is_full else room[StorageKind.FILE],
             free_memory=room[StorageKind.MEMORY],
             leaving=self._is_retiring or jetstream is None or jetstream.ended,
             leader=ServerId("") if jetstream is None else self._logs.groups[META].raft.leader,

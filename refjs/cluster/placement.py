@@ -13,6 +13,8 @@ from refjs.lazy_dataclass import dataclass
 from refjs.types.config import Placement, StorageKind, StreamConfig
 from refjs.types.units import ServerId
 
+DISK_FULL: Final = -2
+"""The ``free_storage`` in the status of a server whose disk is full. Version 0.3.0 reads it as unlimited."""
 _RESERVED: Final = "!jetstream"
 """The tag that excludes a server from new stream placements."""
 _BOUNDLESS: Final = 1 << 63
@@ -177,7 +179,7 @@ def _fits(candidate: Candidate, config: StreamConfig, reasons: _Reasons, spread:
         return False
     if not _matches(placement.tags or [], status.tags, reasons):
         return False
-    if not has_it and 0 <= _free_space(status, config) < max(config.max_bytes, 0):
+    if not has_it and (status.free_storage == DISK_FULL or 0 <= _free_space(status, config) < max(config.max_bytes, 0)):
         reasons.full = True
         return False
     if not has_it and config.num_replicas > 1 and 0 < spread.replicated_max <= candidate.replicated:

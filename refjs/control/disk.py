@@ -6,7 +6,7 @@ from bisect import bisect_left, insort
 from collections.abc import Mapping
 from typing import final
 
-from refjs.storage.disk import DiskError
+from refjs.storage.disk import DiskError, DiskFull
 
 
 @final
@@ -40,6 +40,8 @@ class VolatileDisk:
         self._unsynced: dict[str, int] = {}
         """The durable size of each file with unsynced appends, or -1 if the file itself is not durable."""
         self.is_full = False
+        self.capacity = -1
+        """The number of bytes that the disk holds, or -1 for no limit. Deleting files frees space."""
         self.writes = 0
         self.blocking_syncs = 0
         """The number of fsyncs for which the server has waited without doing other work."""
@@ -49,14 +51,25 @@ class VolatileDisk:
             insort(self._names, name)
         self._files[name] = file
 
-    def _allocate(self, name: str) -> None:
+    @property
+    def used(self) -> int:
+        """The total size of the files. Hard links to one file count once."""
+        return sum({id(file): len(file.data) for file in self._files.values()}.values())
+
+    def space(self) -> tuple[int, int] | None:
+        """Return the free bytes and the capacity, or None if the capacity is unlimited."""
+        return None if self.capacity < 0 else (max(0, self.capacity - self.used), self.capacity)
+
+    def _allocate(self, name: str, size: int) -> None:
         if self.is_full:
             raise DiskError(f"write {name}: no space left on device")
+        if self.capacity >= 0 and self.used + size > self.capacity:
+            raise DiskFull(f"write {name}: no space left on device")
         self.writes += 1
 
     def append(self, name: str, data: bytes) -> None:
         """Append ``data`` to the file ``name``, and create the file if it does not exist."""
-        self._allocate(name)
+        self._allocate(name, len(data))
         file = self._files.get(name)
         self._unsynced.setdefault(name, -1 if file is None else len(file.data))
         if file is None:
@@ -99,7 +112,7 @@ class VolatileDisk:
 
     def replace(self, name: str, data: bytes) -> None:
         """Replace the contents of the file ``name`` with ``data``."""
-        self._allocate(name)
+        self._allocate(name, len(data))
         self.sync()
         self._put(name, _File(data))
 

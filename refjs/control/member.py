@@ -288,8 +288,9 @@ class Member:
         """Start a new core on the disk of the old one, if the server is down."""
         if not self.is_up:
             is_full, self.disk.is_full = self.disk.is_full, False  # A server cannot start on a full disk.
+            capacity, self.disk.capacity = self.disk.capacity, -1  # The capacity can be less than the stored data.
             self.start(self.new_core(self.disk, self.sandbox.now))
-            self.disk.is_full = is_full
+            self.disk.is_full, self.disk.capacity = is_full, capacity
 
     def kill(self) -> None:
         """Discard the core without letting it react, and close all connections."""

@@ -276,9 +276,9 @@ _FAULTS: Final = (
     ),
     Operation(
         "disk_full",
-        "make a server's writes fail; the server restarts when the fault ends",
+        "make a server's writes fail until it restarts at the fault's end, or limit its disk to a capacity",
         "refjs.control.outages:disk_full",
-        (_TARGET, _WHOSE, _LASTING),
+        (_TARGET, _WHOSE, _LASTING, Field("capacity", integer(0), "the size of the disk in bytes")),
         _FAULT_ID,
     ),
     Operation(

@@ -103,18 +103,27 @@ def partition(sandbox: Sandbox, *, isolated: list[str], stream: str | None, dura
     return _begin(sandbox, Outage("partition", members, sandbox.reconnect), duration)
 
 
-def disk_full(sandbox: Sandbox, *, target: str, stream: str | None, duration: Nanos | None) -> Json:
+def disk_full(sandbox: Sandbox, *, target: str, stream: str | None, duration: Nanos | None, capacity: int | None) -> Json:
     """Handle the operation ``disk_full``."""
 
     def free(member: Member) -> None:
-        if not sandbox.suffers(member, "disk_full"):
-            member.disk.is_full = False
+        if sandbox.suffers(member, "disk_full"):
+            return
+        jetstream = member.broker.jetstream
+        has_failed = member.disk.is_full or not member.is_up or (jetstream is not None and jetstream.fault != "")
+        member.disk.is_full, member.disk.capacity = False, -1
+        member.broker.engine.logs.disk.measure()  # The test clock may stand still until the next publish.
+        if has_failed:
             member.kill()  # A failed write disables JetStream until a restart.
             sandbox.restart(member)
 
     members = _select(sandbox, [target], stream)
     for member in members:
-        member.disk.is_full = True
+        if capacity is None:
+            member.disk.is_full = True
+        else:
+            member.disk.capacity = capacity
+        member.broker.engine.logs.disk.measure()
     return _begin(sandbox, Outage("disk_full", members, free), duration)
 
 

@@ -19,6 +19,7 @@ from refjs.storage.body_store import LostBodyError
 from refjs.storage.cipher import Keyring, WrongKey
 from refjs.storage.codec import CorruptData
 from refjs.storage.disk import Disk, NotAllowed, Unreadable
+from refjs.storage.headroom import HeadroomDisk, with_headroom
 from refjs.types.config import StorageKind, StreamConfig
 from refjs.types.log_line import Level, LogLine
 from refjs.types.profile import Profile
@@ -34,6 +35,8 @@ if TYPE_CHECKING:
 class Logs(ABC):
     """Opens the metadata log and the stream logs, and returns each log together with its recovered contents."""
 
+    disk: HeadroomDisk
+    """The disk that holds the logs."""
     gathers: bool = False
     """Whether proposed entries are buffered until ``flush`` instead of being written immediately."""
 
@@ -168,7 +171,11 @@ class LocalLogs(Logs):
     ) -> None:
         """``accounts`` names the configured accounts, which a repair of the metadata log may need."""
         self._accounts = accounts
-        self._disk = disk
+        self.disk = with_headroom(disk)
+        self._alarms = 0
+        """The value of ``disk.alarms`` when all streams were last asked to free space."""
+        self._deleted: set[str] = set()
+        """The groups that the metadata log creates and later deletes, if the disk was low on space at startup."""
         self._keys = keys
         self._server_name = server_name
         self._sync_always = sync_always
@@ -192,7 +199,7 @@ class LocalLogs(Logs):
 
     def open_meta(self) -> tuple[Log[MetaEntry], list[tuple[int, MetaEntry]]]:
         opened = self.open_own_meta()
-        if self._disk.list("_meta_/"):  # A server process serves some of them (``cluster.detached``).
+        if self.disk.list("_meta_/"):  # A server process serves some of them (``cluster.detached``).
             text = "JetStream streams that were stored in cluster mode are not served in standalone mode"
             self._lines.append(LogLine(Level.WARN, text))
         return opened
@@ -204,8 +211,8 @@ class LocalLogs(Logs):
         from refjs.storage.store_format import standalone_meta
 
         self._repair_meta()
-        file, cipher = standalone_meta(self._disk, self._keys)  # A repaired log may still need the current key.
-        log, held = DurableLog.open(self._disk, file, MetadataCodec(), cipher)
+        file, cipher = standalone_meta(self.disk, self._keys)  # A repaired log may still need the current key.
+        log, held = DurableLog.open(self.disk, file, MetadataCodec(), cipher)
         if log.torn_bytes:
             text = f"JetStream log {file}: truncated the last {log.torn_bytes} bytes, which were never fsynced"
             self._lines.append(LogLine(Level.WARN, text))
@@ -213,6 +220,7 @@ class LocalLogs(Logs):
             self._lines.append(LogLine(Level.WARN, f"JetStream log {log.repaired}"))
         known: list[tuple[int, MetaEntry]] = [(0, each) for each in read_assignments(log.snapshot)]
         self._known = {entry.group for _, entry in known + held if isinstance(entry, AssignStream)}
+        self._deleted = _list_deleted(known + held) if self.disk.is_low else set()
         return log, known + held
 
     def _repair_meta(self) -> None:
@@ -220,7 +228,7 @@ class LocalLogs(Logs):
         from refjs.replica.metadata_salvage import UNIDENTIFIED, SalvagedLog
         from refjs.storage.store_format import has_standalone_meta, standalone_meta
 
-        disk, keys = self._disk, self._keys
+        disk, keys = self.disk, self._keys
         if not has_standalone_meta(disk):
             if not disk.list("streams/"):
                 return
@@ -240,10 +248,11 @@ class LocalLogs(Logs):
         from refjs.replica.stream_files import StreamFiles
         from refjs.storage.log import ClosedLog, LocalLog
 
-        if config.storage is StorageKind.MEMORY:
+        # Replaying the creation of a deleted stream would write new files.
+        if config.storage is StorageKind.MEMORY or assignment.group in self._deleted:
             return LocalLog(), Replica(config, assignment.timestamp, profile)
         try:
-            log = StreamFiles(self._disk, self._keys, assignment).open(config, profile, self._encrypted_groups)
+            log = StreamFiles(self.disk, self._keys, assignment).open(config, profile, self._encrypted_groups)
         except (NotAllowed, Unreadable, WrongKey, LostBodyError, CorruptData) as error:
             self._lines.append(LogLine(Level.ERROR, f"JetStream stream {assignment.name!r} is offline: {error}"))
             hidden = isinstance(error, (NotAllowed, Unreadable))
@@ -261,30 +270,30 @@ class LocalLogs(Logs):
         from refjs.replica.stream_files import encrypted_groups
 
         if self._encrypted is None:
-            self._encrypted = encrypted_groups(self._disk)
+            self._encrypted = encrypted_groups(self.disk)
         return self._encrypted
 
     def mark_unassigned(self, assignment: AssignStream) -> None:
         self._unassigned[assignment.group] = _note_of(assignment.group)
-        self._disk.replace(self._unassigned[assignment.group], assignment.group.encode())
+        self.disk.replace(self._unassigned[assignment.group], assignment.group.encode())
 
     def clear_unassigned(self, known: set[str]) -> None:
         from refjs.replica.metadata_salvage import UNASSIGNED
 
-        for note in self._disk.list(UNASSIGNED):
+        for note in self.disk.list(UNASSIGNED):
             with suppress(Unreadable):
-                group = self._disk.read(note).decode(errors="replace")
+                group = self.disk.read(note).decode(errors="replace")
                 # Ignore a damaged marker file, because a truncated group name could match the files of every stream.
                 if group not in known and _note_of(group) == note:
-                    for name in self._disk.list(f"streams/{group}"):
-                        self._disk.remove(name)
-            self._disk.remove(note)
+                    for name in self.disk.list(f"streams/{group}"):
+                        self.disk.remove(name)
+            self.disk.remove(note)
 
     def _clear_unassigned_mark(self, group: str) -> None:
         """Delete the marker that ``mark_unassigned`` wrote for ``group``, if there is one."""
         note = self._unassigned.pop(group, "")
         if note:
-            self._disk.remove(note)
+            self.disk.remove(note)
 
     def drop_group(self, assignment: AssignStream) -> None:
         from refjs.replica.stream_files import StreamFiles
@@ -294,10 +303,14 @@ class LocalLogs(Logs):
         log = self._streams.pop(assignment.group, None)
         if log is not None:
             log.end()
-        StreamFiles(self._disk, self._keys, assignment).remove()
+        StreamFiles(self.disk, self._keys, assignment).remove()
         self._has_dropped = self._sync_always
 
     def flush(self) -> None:
+        if self._alarms != self.disk.alarms:  # Idle streams must free their unused space too.
+            self._alarms = self.disk.alarms
+            for log in self._streams.values():
+                log.go_on()
         if not self._touched and not self._has_dropped:
             return
         touched = self._touched.copy()
@@ -308,7 +321,7 @@ class LocalLogs(Logs):
             if log.flush():
                 self._rolled.append(log)
         if promised and self._sync_always:
-            self._disk.sync_now()
+            self.disk.sync_now()
 
     def take_sync(self) -> bool:
         if not self._rolled or self._cleaning:
@@ -325,7 +338,8 @@ class LocalLogs(Logs):
 
     def prepare_restart(self) -> None:
         self.flush()
-        for log in self._streams.values():
+        self.disk.measure()
+        for log in () if self.disk.is_low else self._streams.values():
             log.shorten_replay()
 
     def end(self) -> None:
@@ -355,6 +369,20 @@ class LocalLogs(Logs):
         self._emptied = {}
         lines, self._lines = self._lines, []
         return lines
+
+
+def _list_deleted(entries: list[tuple[int, MetaEntry]]) -> set[str]:
+    """Return the groups of the streams that ``entries`` create and then delete."""
+    from refjs.replica.metadata_entries import AssignStream, RemoveStream
+
+    created: dict[tuple[str, str], list[AssignStream]] = {}
+    deleted: set[str] = set()
+    for _, entry in entries:
+        if isinstance(entry, AssignStream):
+            created.setdefault((entry.account, entry.name), []).append(entry)
+        elif isinstance(entry, RemoveStream):
+            deleted.update([each.group for each in created.pop((entry.account, entry.name), []) if entry.means(each)])
+    return deleted
 
 
 def _note_of(group: str) -> str:

@@ -13,6 +13,7 @@ from refjs.account.config import NO_LIMIT
 from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.lazy_dataclass import dataclass
+from refjs.storage.headroom import HeadroomDisk
 from refjs.types.config import StorageKind, StreamConfig
 from refjs.types.time_text import format_duration
 from refjs.types.units import Nanos
@@ -89,12 +90,13 @@ class Member(Protocol):
 class ServerQuota:
     """Enforces one server's JetStream limits across the quotas of all JetStream-enabled accounts."""
 
-    def __init__(self, bounds: JetStreamBounds, *, is_placing: bool = True) -> None:
+    def __init__(self, bounds: JetStreamBounds, disk: HeadroomDisk, *, is_placing: bool = True) -> None:
         """Create a server-wide quota that has no accounts yet.
 
         ``is_placing`` is False in a cluster, where free space is checked when servers are chosen for a stream.
         """
         self.bounds = bounds
+        self.disk = disk
         self._is_placing = is_placing
         self._members: list[Member] = []
         self._reserved = dict.fromkeys(_KINDS, 0)
@@ -129,6 +131,8 @@ class ServerQuota:
         A stream without ``max_bytes`` can be created if at least one byte is unreserved. ``before`` is the stream's
         current configuration, if the stream exists.
         """
+        if self._is_placing and before is None and config.storage is StorageKind.FILE and not self.disk.accepts(0):
+            return table.STORAGE_RESOURCES_EXCEEDED
         limit = self._promised_at_most(config.storage)
         if limit == NO_LIMIT or not self._is_placing:
             return None
@@ -165,14 +169,18 @@ class ServerQuota:
         return free_space < 0
 
     def is_due(self, size: int) -> bool:
-        """Count about ``size`` newly stored bytes, and return whether storage usage should be measured again."""
+        """Count about ``size`` newly stored bytes, and return whether the limits or the disk may refuse them."""
         self._unmeasured -= size
+        disk = self.disk
+        if disk.accepted + size > disk.credit and not disk.accepts(size):
+            return True
+        disk.accepted += size
         return self._unmeasured < 0
 
     def _fills_machine(self, storage: StorageKind) -> bool:
         """Return whether storage usage exceeds the machine's capacity, and decide when to measure usage again."""
         left = {kind: self._promised_at_most(kind) - self._used(kind) for kind in self._bounded()}
-        self.is_bounded = bool(left)
+        self.is_bounded = bool(left) or self.disk.is_measured
         for member in self._members:
             member.refresh()
         self._unmeasured = min(
@@ -209,6 +217,9 @@ class ServerQuota:
     def _promised_at_most(self, storage: StorageKind) -> int:
         own = self.bounds.own_memory if storage is StorageKind.MEMORY else self.bounds.own_storage
         limit = self._limit(storage)
+        if limit == NO_LIMIT and own != NO_LIMIT and storage is StorageKind.FILE and self.disk.started_low:
+            # The default limit comes from the free space at startup. It would keep refusing after space is freed.
+            return max(own, (self.disk.free + self._used(storage)) // 4 * 3)
         return own if limit == NO_LIMIT else limit
 
     def _used(self, storage: StorageKind) -> int:

@@ -23,7 +23,7 @@ from enum import StrEnum, unique
 from functools import partial
 from typing import Final, TypeAlias, assert_never, final
 
-from refjs.storage.disk import DiskError
+from refjs.storage.disk import DiskError, DiskFull
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND, Nanos
 from sim.world.batched_rng import BatchedRng
@@ -223,6 +223,7 @@ class SimDisk:
         "_unsynced",
         "_visible",
         "_world",
+        "capacity",
         "full",
         "generation",
         "is_healthy",
@@ -246,6 +247,8 @@ class SimDisk:
         self.jitter_ns = jitter_ns
         self.full = False
         """Whether the disk is full and rejects every write that needs more space."""
+        self.capacity = -1
+        """The number of bytes that the disk holds, or -1 for no limit. Unlike with ``full``, deleting frees space."""
         self.generation = 0
         self.is_healthy = True
         """Whether the disk is free of injected corruption and misdirected writes."""
@@ -326,6 +329,15 @@ class SimDisk:
     def list(self, prefix: str) -> list[str]:
         """Return the sorted names of the files that start with ``prefix``."""
         return sorted(name for name in self._visible if name.startswith(prefix))
+
+    def space(self) -> tuple[int, int] | None:
+        """Return the free bytes and the capacity, or None if the capacity is unlimited."""
+        return None if self.capacity < 0 else (max(0, self.capacity - self.used), self.capacity)
+
+    @property
+    def used(self) -> int:
+        """The total size of the visible files. Hard links to one file count once."""
+        return sum({id(file): len(file.data()) for file in self._visible.values()}.values())
 
     @property
     def durable_writes(self) -> int:
@@ -414,6 +426,9 @@ class SimDisk:
     def _write(self, write: _Write) -> None:
         if self.full and isinstance(write, _Append | _Replace):
             raise DiskError("no space left on device")
+        # A replacement needs room beside the old content, as it does on a real disk.
+        if self.capacity >= 0 and isinstance(write, _Append | _Replace) and self.used + len(write.data) > self.capacity:
+            raise DiskFull("no space left on device")
         self.written += 1
         _perform(self._visible, write)
         if self._strays and isinstance(write, _Append) and self._durable:

@@ -143,7 +143,7 @@ class Server(Generic[E]):
             self._end_in_write()
             return
         except DiskError:
-            if not self.disk.full:
+            if not self.disk.full and self.disk.capacity < 0:
                 raise
             self.kill()  # a real server also exits if its disk is full at startup
             return

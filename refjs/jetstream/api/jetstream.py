@@ -47,7 +47,7 @@ class JetStream(AccountWatcher):
 
     def __init__(self, engine: Engine) -> None:
         self._engine = engine
-        self._quota = ServerQuota(engine.options.bounds, is_placing=engine.cluster_view.is_standalone)
+        self._quota = ServerQuota(engine.options.bounds, engine.logs.disk, is_placing=engine.cluster_view.is_standalone)
         self.streams: dict[str, AccountStreams] = {}
         self._dormant: dict[tuple[str, str], AssignStream] = {}
         """Dormant streams, which are stored but not served because their account has JetStream disabled.

@@ -20,6 +20,7 @@ from refjs.errors.table import ApiError
 from refjs.jetstream.account_quota import AccountQuota
 from refjs.jetstream.backups.backup_content import BackupReader
 from refjs.jetstream.consumers.advisories import Advisories
+from refjs.jetstream.streams.admission import has_disk_space
 from refjs.replica.entries import RestorePart
 from refjs.stream.store import MessageStore
 from refjs.types.config import StorageKind, StreamConfig
@@ -31,6 +32,8 @@ from refjs.types.sizes import friendly_size
 from refjs.types.time_text import format_duration
 from refjs.types.units import SECOND, Nanos, Subject
 
+_OVERHEAD: Final = 64
+"""The approximate number of bytes that a message takes on disk in addition to its subject and body."""
 _TIMEOUT: Final[Nanos] = 5 * SECOND
 _ID_SIZE: Final = 22
 _KIND: Final = "stream_create_response"
@@ -154,13 +157,22 @@ class Restore:
         self._backup.feed(chunk)
         part = self._backup.take_part(self._engine.now)
         while part is not None:
+            size = sum([len(each.subject) + len(each.body) + _OVERHEAD for each in part.messages])
+            if not has_disk_space(self._engine, self._config.storage, size):
+                self._refuse(table.STORAGE_RESOURCES_EXCEEDED)
+                return
+            self._engine.logs.disk.accepted += size
             self._open += 1
             self._restore_target.take(part, self._kept)
             part = self._backup.take_part(self._engine.now)
         if not self._quota.has_room(self._config, self._backup.bytes):
             in_memory = self._config.storage is StorageKind.MEMORY
-            self._refused = table.MEMORY_RESOURCES_EXCEEDED if in_memory else table.STORAGE_RESOURCES_EXCEEDED
-            self._backup = BackupReader(self._config, self._engine.profile)
+            self._refuse(table.MEMORY_RESOURCES_EXCEEDED if in_memory else table.STORAGE_RESOURCES_EXCEEDED)
+
+    def _refuse(self, error: ApiError) -> None:
+        """Fail the restore, and release the part of the backup that is in memory."""
+        self._refused = error
+        self._backup = BackupReader(self._config, self._engine.profile)
 
     def _kept(self) -> None:
         self._open -= 1

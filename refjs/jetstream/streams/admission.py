@@ -27,10 +27,28 @@ def as_stored(block: bytes, *, is_traced: bool = False) -> bytes:
     return headers.without_status(block)
 
 
+def has_disk_space(engine: Engine, storage: StorageKind, size: int) -> bool:
+    """Return whether the disk has room for ``size`` more bytes of messages, and log it if not (STR-LIM-014)."""
+    # In a cluster, the Raft log of a memory stream is on disk too.
+    if (storage is StorageKind.MEMORY and engine.cluster_view.is_standalone) or engine.logs.disk.accepts(size):
+        return True
+    log_full_disk(engine)
+    return False
+
+
+def log_full_disk(engine: Engine) -> None:
+    """Log that the disk is full. Repeated lines are rate limited."""
+    disk = engine.logs.disk
+    text = f"JetStream refuses new messages because the disk is full ({disk.free} bytes free, {disk.margin} needed)"
+    engine.log_rate_limited(Level.ERROR, text, "full disk")
+
+
 def quota_error(
     engine: Engine, account: Account, quota: AccountQuota, config: StreamConfig, size: int
 ) -> ApiError | None:
     """Return and log an error if ``size`` more bytes would exceed the server's or the account's limit (CFG-JS-007)."""
+    if not has_disk_space(engine, config.storage, size):
+        return table.INSUFFICIENT_RESOURCES
     kind = "memory" if config.storage is StorageKind.MEMORY else "file"
     if quota.exhausts_server(config.storage, size):
         text = f"JetStream {kind} resource limits exceeded for server"

@@ -12,6 +12,7 @@ from typing import Final, final
 
 from refjs.engine.engine import Engine
 from refjs.engine.timers import Timer
+from refjs.jetstream.streams.admission import has_disk_space
 from refjs.stream.cron import Offset
 from refjs.stream.entries import Fire
 from refjs.stream.schedules import ZONE, find_loss, next_text, pattern_of, target_of, zone_of
@@ -123,6 +124,8 @@ class Scheduler:
         self._waits_for = 0
         stream = self._stream
         while stream is not None and self._due and self._due[0][0] <= now:
+            if not has_disk_space(self._engine, stream.config.storage, 0):
+                break  # The timer tries again, and the schedule fires after there is room.
             _, seq = heappop(self._due)
             if seq in stream.schedules.fired:
                 self._fire(stream.store, stream.store.must_get(seq))

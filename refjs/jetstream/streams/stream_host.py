@@ -633,7 +633,8 @@ class StreamHost(SweptStream):
 
         Every message in the batch gets the timestamp of the commit.
         """
-        refused = self._too_much(messages) if self.quota.bounds_bytes else None
+        is_due = self.quota.is_watched and self.quota.is_due(sum([len(each.body) for each in messages]))
+        refused = self._too_much(messages) if is_due else None
         if refused is not None:
             if reply:
                 self._acks.refuse(reply, refused)

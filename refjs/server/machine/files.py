@@ -11,11 +11,12 @@ from __future__ import annotations
 
 import errno
 import os
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final, TypeVar, final
 
+from refjs.server.machine.space import measure_space
 from refjs.server.machine.syncs import (
     DIRECTORY_MODE,
     POSIX,
@@ -39,6 +40,8 @@ Caching paths saves time, because the server fsyncs the same files repeatedly.
 """
 _OPEN_SYNCS_MAX: Final = 32
 """The maximum number of files that one batch of fsyncs keeps open at the same time."""
+_SPACE_LOW: Final = 256 << 20
+"""The free bytes below which a measurement must include the space of the files that were just deleted."""
 _TOO_MANY_OPEN: Final = (errno.EMFILE, errno.ENFILE)
 _LOCK: Final = ".lock"
 _OURS: Final = (_LOCK, UNSYNCED)
@@ -84,6 +87,7 @@ class FileDisk:
         self._reading: dict[str, int] = {}
         self._closer = ThreadPoolExecutor(1, "closer")
         """A thread that closes deleted files. Closing a deleted file frees its disk space, which can be slow."""
+        self._closing: Future[None] | None = None
         self._unsynced: set[str] = set()
         self._syncing: dict[str, PendingSync] = {}
         """The files that another thread is currently fsyncing."""
@@ -132,8 +136,11 @@ class FileDisk:
             try:
                 write_all(descriptor, data)
             except OSError:
-                with suppress(OSError):
+                # If the rollback fails too, the write must not be reported as one that can be retried.
+                try:
                     os.ftruncate(descriptor, size)
+                except OSError as error:
+                    raise DiskError(f"write {path}: {(error.strerror or '').lower()}") from error
                 raise
         if self._sync_always:
             self.sync_now()
@@ -224,9 +231,20 @@ class FileDisk:
             with ExitStack() as after:
                 if POSIX:
                     with suppress(OSError):  # If the file is inaccessible, the ``unlink`` call below reports the error.
-                        after.callback(self._closer.submit, os.close, open_file(path, os.O_RDONLY))
+                        after.callback(self._close_deleted, open_file(path, os.O_RDONLY))
                 path.unlink(missing_ok=True)
             self._unsynced_directories.add(path.parent)
+
+    def _close_deleted(self, descriptor: int) -> None:
+        self._closing = self._closer.submit(os.close, descriptor)
+
+    def space(self) -> tuple[int, int] | None:
+        """Return the free bytes and the total bytes of the file system, or None if it does not report them."""
+        space = measure_space(self.root)
+        if self._closing is not None and space is not None and space[0] < _SPACE_LOW:
+            wait([self._closing])  # A deleted file occupies its space until it is closed.
+            self._closing, space = None, measure_space(self.root)
+        return space
 
     def list(self, prefix: str) -> list[str]:
         """Return the sorted file names that start with ``prefix``.

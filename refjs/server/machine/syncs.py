@@ -18,7 +18,7 @@ from pathlib import Path
 from threading import Lock
 from typing import BinaryIO, Final, final
 
-from refjs.storage.disk import DiskError, NotAllowed, Unreadable
+from refjs.storage.disk import DiskError, DiskFull, NotAllowed, Unreadable
 
 UNSYNCED: Final = ".unsynced"
 """The name of a file in the store directory that lists the files whose fsync failed.
@@ -37,6 +37,7 @@ _BINARY: Final[int] = getattr(os, "O_BINARY", 0)
 _NO_FULL_SYNC: Final = (errno.ENOTSUP, errno.EOPNOTSUPP, errno.ENOTTY, errno.EINVAL)
 """The errors from a macOS file system that does not support ``F_FULLFSYNC``."""
 _CHUNK: Final = 1 << 20
+_NO_SPACE: Final = (errno.ENOSPC, errno.EDQUOT)
 _LOOKING: Final = ("read", "list")
 _ABOUT_ONE_FILE: Final = (errno.EIO, errno.EISDIR, errno.ENOTDIR, errno.ELOOP, errno.ENXIO, errno.ESTALE, errno.EBADMSG)
 """The error codes that indicate a problem with one file rather than a lack of file descriptors or memory."""
@@ -62,6 +63,8 @@ def _kind_of(verb: str, error: OSError) -> type[DiskError]:
     """Return the ``DiskError`` subclass that says whether an ``OSError`` affects one file or the whole store."""
     if isinstance(error, PermissionError):
         return NotAllowed
+    if error.errno in _NO_SPACE and verb != "sync":  # A failed fsync may have lost data, and cannot be retried.
+        return DiskFull
     return Unreadable if verb in _LOOKING and error.errno in _ABOUT_ONE_FILE else DiskError
 
 

@@ -24,6 +24,7 @@ from refjs.replica.replica import Replica
 from refjs.replica.stream_bodies import StreamBodies
 from refjs.storage.cipher import Keyring
 from refjs.storage.compressed_disk import SUFFIX
+from refjs.storage.headroom import RESERVE
 from refjs.storage.memory import MemoryDisk
 from refjs.storage.segments import Segments
 from sim.checkers.online.plain_files import read_plain
@@ -69,7 +70,7 @@ def check_leaks(history: History, server: str, disk: SimDisk, core: Broker | Nod
 
 
 def _left_on_disk(disk: SimDisk, folders: list[str]) -> list[str]:
-    needed = (*folders, f"{META}/", LEFT, "meta")
+    needed = (*folders, f"{META}/", LEFT, "meta", RESERVE)
     return [
         f"the file {name}, which belongs to none of its streams"
         for name in disk.list("")

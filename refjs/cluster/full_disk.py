@@ -1,0 +1,106 @@
+"""What the Raft groups of a server do while its disk is full or nearly full (STR-LIM-014, CLU-REC-010)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+from typing import Final, TypeAlias
+
+from refjs.cluster.group import Group
+from refjs.cluster.group_bodies import GroupBodies
+from refjs.cluster.logs import ClusterLogs
+from refjs.cluster.placement import DISK_FULL
+from refjs.cluster.replica_health import ReplicaHealth
+from refjs.cluster.roster import Roster
+from refjs.jetstream.api.jetstream import JetStream
+from refjs.raft.durable_state import NO_PAST
+from refjs.replica.reclaim import Reclaimer, may_compress
+from refjs.replica.replica import Replica
+from refjs.storage.disk import DiskError
+from refjs.storage.headroom import HeadroomDisk
+from refjs.types.units import Nanos, ServerId
+
+_Checkpoint: TypeAlias = Callable[[Group, GroupBodies, Replica, int], None]
+_CHECKPOINTS: Final = 4
+"""Even on a small disk, a log grows to this multiple of its checkpoint, which keeps checkpoint costs low."""
+
+
+def watch_space(disk: HeadroomDisk, group: Group, jetstream: JetStream) -> bool:
+    """Give a replica a ``Reclaimer`` for as long as it needs one, and return whether it has one."""
+    bodies = group.body_store
+    if bodies is None:
+        return False
+    disk.note_checkpoint(bodies.checkpoint_size)
+    if not disk.is_low:
+        if bodies.reclaimer is not None and not bodies.reclaimer.is_busy:
+            bodies.reclaimer = None
+    elif bodies.reclaimer is None and (host := jetstream.host_of(group.name)) is not None:
+        bodies.reclaimer = Reclaimer(disk, bodies.segments, host.replica, lambda: group.raft.state.store.entries_size)
+    return bodies.reclaimer is not None
+
+
+def may_compact(disk: HeadroomDisk, group: Group) -> bool:
+    """Return whether ordinary compaction may run. A log that begins with a full snapshot always shrinks by it."""
+    return not disk.is_full or (group.body_store is not None and group.body_store.is_unused)
+
+
+def outgrows_disk(disk: HeadroomDisk, group: Group) -> bool:
+    """Return whether a stream's log must be compacted early, because a small disk could not copy a larger file."""
+    size, bodies = group.raft.state.store.entries_size, group.body_store
+    if size < disk.file_max or bodies is None or disk.is_full:
+        return False
+    return size >= _CHECKPOINTS * bodies.checkpoint_size and group.entries() > 0 and _can_copy_tail(disk, group)
+
+
+def _can_copy_tail(disk: HeadroomDisk, group: Group) -> bool:
+    """Return whether there is room for the unapplied entries, which a compaction copies to the new log file."""
+    state = group.raft.state
+    tail = state.memory_log.slice(state.applied + 1, state.memory_log.last_index)
+    return 2 * sum([len(entry.data) for entry in tail]) <= disk.room
+
+
+def reclaim_space(disk: HeadroomDisk, group: Group, jetstream: JetStream, checkpoint: _Checkpoint) -> None:
+    """Do one step of freeing a replica's unused space, and one step of compression if there is room for it."""
+    bodies, host = group.body_store, jetstream.host_of(group.name)
+    if bodies is None or bodies.reclaimer is None:
+        return
+    bodies.gives_back = bodies.is_busy = False
+    if host is None or group.health > ReplicaHealth.FENCED:
+        return
+    if not bodies.is_unused and _can_copy_tail(disk, group):
+        write = partial(_write_checkpoint, group, bodies, host.replica, checkpoint)
+        bodies.reclaimer.step(host.replica, write)
+    if may_compress(disk):
+        bodies.compress(host.replica)
+    else:
+        bodies.segments.abandon_compression()
+    bodies.is_busy = bodies.is_busy or bodies.is_unused or (bodies.reclaimer.is_busy and _can_copy_tail(disk, group))
+
+
+def _write_checkpoint(group: Group, bodies: GroupBodies, replica: Replica, checkpoint: _Checkpoint) -> None:
+    checkpoint(group, bodies, replica, NO_PAST)
+    if group.raft.halted:  # The old checkpoint is still the current one, so no segment may be deleted.
+        raise DiskError(group.raft.halted)
+
+
+def look_after_disk(logs: ClusterLogs, roster: Roster, now: Nanos) -> None:
+    """Make idle replicas free their space, and hand each stream to a server that can accept publishes."""
+    if not logs.disk.is_low:
+        return
+    for group in logs.groups.values():
+        if group.body_store is None:
+            continue
+        group.body_store.is_busy = True
+        group.touch()
+        if logs.disk.is_full and group.raft.leads():
+            progress = group.raft.state.progress
+            roomy = [peer for peer in progress if peer in group.raft.peers and _has_room(roster, peer, now)]
+            # Without a quorum that has room, the next leader would accept publishes that cannot commit.
+            if 2 * len(roomy) > len(group.raft.peers):
+                matches = [progress[peer].match for peer in roomy]
+                group.raft.transfer(roomy[matches.index(max(matches))], now)
+
+
+def _has_room(roster: Roster, server: ServerId, now: Nanos) -> bool:
+    status = roster.status(server)
+    return status is not None and roster.online(server, now) and not status.leaving and status.free_storage != DISK_FULL
