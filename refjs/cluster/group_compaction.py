@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from typing import final
 
+from refjs.cluster.full_disk import may_compact, outgrows_disk, reclaim_space, watch_space
 from refjs.cluster.group import Group
 from refjs.cluster.group_bodies import GroupBodies
 from refjs.cluster.logs import META, ClusterLogs
@@ -55,11 +56,18 @@ class GroupCompaction:
             self._follow_with_bodies(group, group.body_store, jetstream)
         if group.dropped or group.health in (ReplicaHealth.BROKEN, ReplicaHealth.HALTED):
             return
+        disk = self._logs.disk
+        is_low = watch_space(disk, group, jetstream)
         if group.erased:
             self._erase(group, jetstream)
         is_wanted = group.raft.state.snapshot_wanted and group.health is not ReplicaHealth.INCOMPLETE
-        if is_wanted or group.is_long(self._entries_max):
+        if is_wanted or (group.is_long(self._entries_max) and may_compact(disk, group)):
             self._shorten(group, jetstream, is_wanted=is_wanted)
+        elif outgrows_disk(disk, group):
+            self._compact(group, jetstream, jetstream.size_of(group.name))
+        if is_low:
+            reclaim_space(disk, group, jetstream, _checkpoint)
+            return
         if group.body_store is not None and group.body_store.has_waste():
             self._give_back(group, group.body_store, jetstream)
         if group.body_store is not None and not group.raft.halted:
