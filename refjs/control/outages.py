@@ -103,7 +103,9 @@ def partition(sandbox: Sandbox, *, isolated: list[str], stream: str | None, dura
     return _begin(sandbox, Outage("partition", members, sandbox.reconnect), duration)
 
 
-def disk_full(sandbox: Sandbox, *, target: str, stream: str | None, duration: Nanos | None, capacity: int | None) -> Json:
+def disk_full(
+    sandbox: Sandbox, *, target: str, stream: str | None, duration: Nanos | None, capacity: int | None
+) -> Json:
     """Handle the operation ``disk_full``."""
 
     def free(member: Member) -> None:

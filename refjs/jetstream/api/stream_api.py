@@ -27,6 +27,7 @@ from refjs.jetstream.api.metadata_log import MetadataLog
 from refjs.jetstream.api.paging import LIST_PAGE, NAMES_PAGE, page_of
 from refjs.jetstream.api.request import ApiRequest
 from refjs.jetstream.api.subject_counts import SubjectCounts
+from refjs.jetstream.streams.admission import can_erase
 from refjs.jetstream.streams.incremental import purge
 from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.replica.metadata_entries import AssignStream, MetaEntry, ReassignStream, RemoveStream
@@ -315,6 +316,9 @@ class StreamApi:
             return
         host = request.find_stream()
         if host is None:
+            return
+        if not asked.no_erase and not can_erase(self._engine, host.replica.stream.config):
+            request.refuse(table.STREAM_MSG_DELETE_FAILED.filled("no space left to erase a compressed message"))
             return
 
         def answer(outcome: GroupOutcome) -> None:

@@ -9,7 +9,7 @@ from refjs.engine.request_info import without_request_info
 from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.jetstream.account_quota import AccountQuota
-from refjs.types.config import StorageKind, StreamConfig
+from refjs.types.config import Compression, StorageKind, StreamConfig
 from refjs.types.log_line import Level
 from refjs.wire import headers
 
@@ -34,6 +34,12 @@ def has_disk_space(engine: Engine, storage: StorageKind, size: int) -> bool:
         return True
     log_full_disk(engine)
     return False
+
+
+def can_erase(engine: Engine, config: StreamConfig) -> bool:
+    """Return whether the disk has room for a secure delete, which rewrites a compressed file uncompressed."""
+    disk = engine.logs.disk
+    return not disk.is_low or config.compression is not Compression.S2 or 3 * disk.room >= 2 * disk.margin
 
 
 def log_full_disk(engine: Engine) -> None:

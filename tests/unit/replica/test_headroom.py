@@ -158,6 +158,17 @@ def test_consumers_work_on_a_full_disk(by: str, retention: str) -> None:
 
 
 @pytest.mark.req("STR-LIM-014")
+@pytest.mark.parametrize(("by", "code"), [("stream", None), ("program", 10057)])
+def test_erasing_a_compressed_message_needs_the_margin(by: str, code: int | None) -> None:
+    """Without the margin, the request is refused instead of stopping JetStream, and a plain delete still works."""
+    server = _Server(compression="s2")
+    server.fill(by)
+    answer: Any = ask(server.client, "STREAM.MSG.DELETE.S", {"seq": 1})
+    assert answer.get("error", {}).get("err_code") == code
+    server.api("STREAM.MSG.DELETE.S", {"seq": 2, "no_erase": True})
+
+
+@pytest.mark.req("STR-LIM-014")
 def test_writes_resume_after_another_program_frees_space() -> None:
     """The default storage limit of a server that started on the full disk does not get in the way."""
     server = _Server()

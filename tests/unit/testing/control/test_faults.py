@@ -6,7 +6,7 @@ import asyncio
 from typing import Any
 
 import pytest
-from nats.js.errors import APIError, NoStreamResponseError
+from nats.js.errors import APIError, NoStreamResponseError, ServiceUnavailableError
 
 from refjs.control import AsyncControl, Control, ControlError
 from refjs.control.operations import ACTIONS, OPERATIONS
@@ -230,6 +230,18 @@ async def test_a_full_disk_stops_jetstream_until_it_is_healed(refjs_async: Async
     order.cancel()
     await refjs_async.heal()
     assert await (await Shop.at(refjs_async.url)).order() == 2
+
+
+@coroutine
+async def test_a_disk_with_a_capacity_refuses_publishes_until_it_is_healed(refjs_async: AsyncControl) -> None:
+    """The publisher gets an error, and keeps its connection because the server needs no restart."""
+    shop = await Shop.open(refjs_async)
+    await shop.order()
+    await refjs_async.disk_full(capacity=100)
+    with pytest.raises(ServiceUnavailableError, match="insufficient resources"):
+        await shop.order()
+    await refjs_async.heal()
+    assert await shop.order() == 2
 
 
 @pytest.mark.parametrize(
