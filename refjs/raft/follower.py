@@ -108,7 +108,10 @@ def on_snapshot(state: State, message: InstallSnapshot) -> None:
             whole = _gather(state, message)
             if whole is None:
                 return
+            is_requested = state.renewing
             state.restore(whole)
+            if is_requested:  # The leader ends a requested transfer only after the last chunk is acknowledged.
+                _hold(state, message, message.parts)
         _commit(state, snapshot.index)
     else:  # This follower does not need the snapshot. Acknowledge all chunks so that the leader stops sending them.
         _hold(state, message, message.parts)
