@@ -79,7 +79,7 @@ _MEASURE_INTERVAL: Final = 100 * MILLISECOND
 class Broker:
     """A single server, consisting of its connections, its accounts and JetStream."""
 
-    def __init__(  # noqa: PLR0913 - one argument per injected dependency
+    def __init__(  # noqa: PLR0913, PLR0915 - one argument per injected dependency
         self,
         options: BrokerOptions,
         *,

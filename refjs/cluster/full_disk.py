@@ -31,10 +31,12 @@ def watch_space(disk: HeadroomDisk, group: Group, jetstream: JetStream) -> bool:
     if bodies is None:
         return False
     disk.note_checkpoint(bodies.checkpoint_size)
-    if not disk.is_low:
-        if bodies.reclaimer is not None and not bodies.reclaimer.is_busy:
-            bodies.reclaimer = None
-    elif bodies.reclaimer is None and (host := jetstream.host_of(group.name)) is not None:
+    if not disk.is_low and bodies.reclaimer is None:
+        return False
+    host = jetstream.host_of(group.name)
+    if host is None or (bodies.reclaimer is not None and bodies.reclaimer.is_done(host.replica)):
+        bodies.reclaimer = None
+    elif bodies.reclaimer is None:
         bodies.reclaimer = Reclaimer(disk, bodies.segments, host.replica, lambda: group.raft.state.store.entries_size)
     return bodies.reclaimer is not None
 

@@ -327,7 +327,7 @@ class Node:
     def _receive_raft(self, received: GroupMessage, now: Nanos) -> None:
         """Deliver as much of a Raft message as the server has room for, and record the leader's commit index."""
         limits = self._storage_limits
-        admitted = limits.admit(received) if limits is not None and limits.quota.bounds_bytes else received
+        admitted = limits.admit(received) if limits is not None and limits.applies_to(received) else received
         if admitted is None:
             return
         self._logs.hear(admitted)

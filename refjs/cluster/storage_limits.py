@@ -1,4 +1,4 @@
-"""Keeps a follower within its own ``max_file_store`` and ``max_memory_store`` (CLU-REC-009).
+"""Keeps a follower within its own ``max_file_store`` and ``max_memory_store``, and its disk (CLU-REC-009).
 
 A leader checks only its own limits. A follower that is over its limit therefore discards entries with messages before
 Raft sees them, so it neither stores nor acknowledges them. To Raft, this is the same as a lost network message.
@@ -8,6 +8,9 @@ it asks the leader for the stream's current size. If that size fits, the followe
 
 If the leader cannot commit without this follower, the follower also ignores the leader's heartbeats. It can then win an
 election. As leader, it rejects publishes with an error and serves the purges and deletes that free space.
+
+A full disk has no room to replay the discarded entries, even if a purge follows them. Such a follower requests a
+snapshot instead, once the stream has become small enough (CLU-REC-010).
 """
 
 from __future__ import annotations
@@ -20,7 +23,7 @@ from refjs.cluster.logs import ClusterLogs
 from refjs.cluster.messages import GroupMessage
 from refjs.engine.server_quota import ServerQuota
 from refjs.jetstream.api.jetstream import JetStream
-from refjs.jetstream.streams.admission import log_server_limit
+from refjs.jetstream.streams.admission import log_full_disk, log_server_limit
 from refjs.raft.messages import AppendEntries, Entry, EntryKind, InstallSnapshot, RequestVote
 from refjs.raft.state import Role
 from refjs.replica.entries import GroupCodec
@@ -48,6 +51,8 @@ class _Backlog:
         """The stream's size on the leader, or 0 if the leader has not reported it."""
         self.fits = True
         """Whether the server had room for ``size`` bytes when the leader reported them."""
+        self.is_offered_snapshot = False
+        """Whether the leader is sending a snapshot. A request for another one would keep that transfer alive."""
 
 
 @final
@@ -60,6 +65,12 @@ class StorageLimits:
         self.quota: ServerQuota = jetstream.server_quota
         self._backlogs: dict[str, _Backlog] = {}
 
+    def applies_to(self, received: GroupMessage) -> bool:
+        """Return whether a message must pass ``admit``. Most messages need not."""
+        disk = self.quota.disk
+        is_snapshot = isinstance(received.message, InstallSnapshot)
+        return self.quota.bounds_bytes or disk.is_low or len(self._backlogs) > 0 or (is_snapshot and disk.is_measured)
+
     def admit(self, received: GroupMessage) -> GroupMessage | None:
         """Return the part of a Raft message that the server has room for, or None to ignore the message."""
         message, group = received.message, self._logs.groups.get(received.group)
@@ -67,13 +78,14 @@ class StorageLimits:
         if group is None or host is None or message.term < group.raft.term:
             return received
         storage = host.replica.stream.config.storage
-        if self.quota.limit(storage) < 0:
-            return received
         if isinstance(message, AppendEntries) and message.entries:
             return self._admit_entries(group, storage, received, message)
         if isinstance(message, InstallSnapshot):
             # A discarded chunk is resent only after several seconds, so accept chunks until the leader has replied.
-            if not self._track_backlog(group, storage).fits:
+            size = max(message.parts - 1, 1) * len(message.snapshot.data)  # The snapshot can be older than a purge.
+            backlog = self._track_backlog(group, storage)
+            backlog.is_offered_snapshot = True
+            if not backlog.fits or not self._fits_disk(size, size - host.replica.stream.store.bytes):
                 return self._refuse(group, storage, message)
             group.lacks_space = False
         elif isinstance(message, RequestVote) and group.lacks_space and group.raft.leader:
@@ -86,13 +98,18 @@ class StorageLimits:
     ) -> GroupMessage | None:
         entries = message.entries
         size = sum([len(entry.data) for entry in entries])
-        if self.quota.is_exhausted(storage, size) and not self._has_room(storage, 0):
-            entries = entries[: self._count_admitted(group, entries)]
+        is_limited = self.quota.limit(storage) >= 0
+        if is_limited and self.quota.is_exhausted(storage, size) and not self._has_room(storage, 0):
+            backlog = self._backlogs.get(group.name)
+            entries = entries[: _count_admitted(group, entries, 0 if backlog is None else backlog.admitted, 0)]
+        if self.quota.disk.is_low and size > (room := self._measure_disk_room()):
+            entries = entries[: _count_admitted(group, entries, 0, room)]
         is_next = message.prev_index <= group.raft.last_index
         # Stored entries can free space, so the follower must still learn that they are committed.
         commits_more = is_next and min(message.commit, message.prev_index) > group.raft.commit
         if not entries and not commits_more:
-            self._track_backlog(group, storage).commit = message.commit
+            backlog = self._track_backlog(group, storage)
+            backlog.commit, backlog.is_offered_snapshot = message.commit, False
             heartbeat = self._refuse(group, storage, message)
             is_committed_elsewhere = message.commit > message.prev_index
             return heartbeat if is_committed_elsewhere else None
@@ -104,27 +121,36 @@ class StorageLimits:
         part = AppendEntries(source, target, term, message.prev_index, message.prev_term, message.commit, entries)
         return GroupMessage(group.name, part)
 
-    def _count_admitted(self, group: Group, entries: list[Entry]) -> int:
-        """Return how many of the first ``entries`` a server that is over its limit accepts."""
-        backlog, log, codec = self._backlogs.get(group.name), group.raft.state.memory_log, GroupCodec()
-        admitted = max(group.raft.commit, 0 if backlog is None else backlog.admitted)
-        for count, entry in enumerate(entries):
-            is_exempt = entry.index <= admitted or log.term_at(entry.index) == entry.term
-            if not is_exempt and entry.kind is EntryKind.NORMAL and has_messages(codec.decode(entry.data)):
-                return count
-        return len(entries)
+    def _measure_disk_room(self) -> int:
+        """Return the bytes of messages that the disk can still take.
+
+        A follower uses half of the margin, so that it accepts whatever a leader with an equal disk has accepted.
+        """
+        disk = self.quota.disk
+        disk.measure()
+        return disk.free - disk.margin // 2
+
+    def _fits_disk(self, size: int, growth: int) -> bool:
+        """Return whether the disk has room for a snapshot of ``size`` bytes that grows the replica by ``growth``.
+
+        The snapshot is stored beside the old replica, and then copied into the space that the old replica has freed.
+        """
+        needed = size + size // 16 + max(growth, 0)
+        return needed <= self.quota.disk.room and (growth <= 0 or growth <= self._measure_disk_room())
 
     def _refuse(self, group: Group, storage: StorageKind, message: AppendEntries | InstallSnapshot) -> GroupMessage:
         """Mark a replica as out of space, and return a heartbeat that keeps it from starting an election."""
         group.lacks_space = True
         host = self._jetstream.host_of(group.name)
-        if host is not None:
+        if host is not None and (self.quota.disk.is_low or self.quota.limit(storage) < 0):
+            log_full_disk(host.engine)
+        elif host is not None:
             log_server_limit(host.engine, storage)
         return GroupMessage(group.name, AppendEntries(message.source, message.target, message.term, 0, 0, 0, []))
 
     def _has_room(self, storage: StorageKind, size: int) -> bool:
         tolerance = min(self.quota.limit(storage) // 8, _TOLERANCE_MAX)
-        return self.quota.has_room(storage, size - tolerance)
+        return self.quota.limit(storage) < 0 or self.quota.has_room(storage, size - tolerance)
 
     # -- the stream's size on the leader ----------------------------------------------------------------------------
 
@@ -144,6 +170,7 @@ class StorageLimits:
         backlog = self._backlogs.get(group.name)
         if backlog is None:
             backlog = self._backlogs[group.name] = _Backlog(storage)
+            backlog.fits = not self.quota.disk.is_low
             self._ask_size(group.name, backlog)
         return backlog
 
@@ -167,10 +194,28 @@ class StorageLimits:
         if replies:
             backlog.fits = growth <= 0 or self._has_room(backlog.storage, growth + promised)
             backlog.admitted = commit if backlog.fits else 0
+            backlog.fits = backlog.fits and self._fits_disk(backlog.size, growth)
+            group = self._logs.groups.get(name)
+            is_worth_asking = backlog.fits and growth <= 0 and not backlog.is_offered_snapshot
+            if group is not None and group.lacks_space and self.quota.disk.is_low and is_worth_asking:
+                group.raft.renew(self._logs.now)
+                group.touch()
         else:
-            backlog.fits = self._has_room(backlog.storage, 0)
+            backlog.fits = self._has_room(backlog.storage, 0) and not self.quota.disk.is_full
 
     def _growth(self, name: str, backlog: _Backlog) -> int:
         """Return by how many bytes the local replica would grow if it caught up. The result can be negative."""
         host = self._jetstream.host_of(name)
         return 0 if host is None else backlog.size - host.replica.stream.store.bytes
+
+
+def _count_admitted(group: Group, entries: list[Entry], admitted: int, room: int) -> int:
+    """Return how many of the first ``entries`` to accept, if those after ``admitted`` have ``room`` for messages."""
+    log, codec, admitted = group.raft.state.memory_log, GroupCodec(), max(group.raft.commit, admitted)
+    for count, entry in enumerate(entries):
+        if entry.index <= admitted or log.term_at(entry.index) == entry.term:
+            continue
+        room -= len(entry.data)
+        if room < 0 and entry.kind is EntryKind.NORMAL and has_messages(codec.decode(entry.data)):
+            return count
+    return len(entries)

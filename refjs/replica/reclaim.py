@@ -49,6 +49,8 @@ class Reclaimer:
         self._allowance = 0
         """The unused bytes that copying may still free. Without this bound, the same data could be copied for ever."""
         self._checkpoint_size = 0
+        self._last_seq = replica.stream.store.last_seq
+        """The stream's last sequence when the disk was last low on space."""
         self._retry_at = 0
         """The stream size at which a checkpoint that was too large is tried again."""
         self._to_empty: list[int] = []
@@ -57,6 +59,16 @@ class Reclaimer:
     def is_busy(self) -> bool:
         """Whether ``step`` must be called again, even if the stream does not change."""
         return len(self._to_empty) > 0
+
+    def is_done(self, replica: Replica) -> bool:
+        """Return whether ordinary compaction can take over again.
+
+        A large purge takes many entries, and the disk has room again before the last one. Waiting for a new message
+        lets the rest of the purge free its space too.
+        """
+        if self._disk.is_low:
+            self._last_seq = replica.stream.store.last_seq
+        return not self._to_empty and replica.stream.store.last_seq != self._last_seq
 
     def step(self, replica: Replica, checkpoint: Callable[[], None]) -> None:
         """Free some space, if enough is unused. ``checkpoint`` writes a checkpoint and starts a new log file."""

@@ -174,10 +174,12 @@ def _check_jetstream(source: PageSource, jetstream: JetStream, options: HealthzO
     is_standalone = source.engine.cluster_view.is_standalone
     if jetstream.fault:
         return [Health(_UNAVAILABLE, f"JetStream is disabled: {jetstream.fault}", "JETSTREAM")]
-    if is_standalone and not jetstream.leads():
-        return [Health(_UNAVAILABLE, "JetStream is not available: its metadata is damaged", "JETSTREAM")]
     if options.enabled_only:
         return []
+    disk = source.engine.logs.disk
+    disk.measure()
+    if disk.is_full:
+        return [Health(_UNAVAILABLE, "JetStream refuses new messages because the disk is full", "JETSTREAM")]
     if is_standalone:
         return _check_stored_streams(jetstream, options) or _check_names(source, jetstream, options)
     faults = _check_meta(source)

@@ -106,7 +106,8 @@ def test_a_purge_frees_a_full_disk(by: str, compression: str, purge: dict[str, o
     kept = list(server.stored)[-100:] if "keep" in purge else [seq for seq in server.stored if purge and seq % 2 == 0]
     server.stored = {seq: server.stored[seq] for seq in kept}
     server.server.advance(SECOND)
-    if (compression, list(purge)) != ("s2", ["filter"]):  # Uncompressed copies of half the messages would free nothing.
+    # Every file keeps half of its messages. Copying them needs the margin, and frees nothing if they were compressed.
+    if "filter" not in purge or (by, compression) == ("stream", "none"):
         assert server.disk.used < before - _CAPACITY // 8
         assert (server.health(), server.publish()) == (200, 0)
     server.check()
