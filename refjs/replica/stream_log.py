@@ -338,7 +338,7 @@ class StreamLog(Log[GroupEntry]):
             self._overwrite()
         reclaimer = self._reclaimer or Reclaimer(disk, segments, self.replica, lambda: segments.size)
         reclaimer.step(self.replica, self.checkpoint)
-        self._reclaimer = reclaimer if disk.is_low or reclaimer.is_busy else None
+        self._reclaimer = None if reclaimer.is_done(self.replica) else reclaimer
         if segments.size >= self._size_max() and not disk.is_full:
             self.checkpoint()
         if not may_compress(disk):
