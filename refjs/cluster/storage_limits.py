@@ -23,7 +23,8 @@ from refjs.cluster.logs import ClusterLogs
 from refjs.cluster.messages import GroupMessage
 from refjs.engine.server_quota import ServerQuota
 from refjs.jetstream.api.jetstream import JetStream
-from refjs.jetstream.streams.admission import log_full_disk, log_server_limit
+from refjs.jetstream.disk_space import log_full_disk
+from refjs.jetstream.streams.admission import log_server_limit
 from refjs.raft.messages import AppendEntries, Entry, EntryKind, InstallSnapshot, RequestVote
 from refjs.raft.state import Role
 from refjs.replica.entries import GroupCodec

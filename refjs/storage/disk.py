@@ -9,7 +9,7 @@ and flip bits.
 
 from __future__ import annotations
 
-from typing import Protocol, runtime_checkable
+from typing import Protocol
 
 
 class DiskError(Exception):
@@ -32,7 +32,11 @@ class DiskFull(DiskError):  # noqa: N818 - named after the condition
 
 
 class Disk(Protocol):
-    """A flat set of files, named by slash-separated paths. Every method may raise ``DiskError``."""
+    """A flat set of files, named by slash-separated paths. Every method may raise ``DiskError``.
+
+    A disk may also have a method ``space()`` that returns its free bytes and its total bytes, or None if they are
+    unknown. JetStream then keeps working when the disk is full (``storage.headroom``).
+    """
 
     def append(self, name: str, data: bytes) -> None:
         """Append ``data`` to the file ``name``, and create the file if it does not exist."""
@@ -66,11 +70,3 @@ class Disk(Protocol):
 
     def list(self, prefix: str) -> list[str]:
         """Return the sorted names of the files that start with ``prefix``."""
-
-
-@runtime_checkable
-class MeasuredDisk(Protocol):
-    """The optional method of a ``Disk`` with which JetStream keeps working on a full disk (``storage.headroom``)."""
-
-    def space(self) -> tuple[int, int] | None:
-        """Return the free bytes and the total bytes of the disk, or None if they are unknown or unlimited."""

@@ -7,9 +7,10 @@ margin. Another program can use the margin up, so a small *reserve* file holds s
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final, final
 
-from refjs.storage.disk import Disk, DiskError, DiskFull, MeasuredDisk
+from refjs.storage.disk import Disk, DiskError, DiskFull
 
 RESERVE: Final = "reserve.d/space"
 _UNLIMITED: Final = 1 << 60
@@ -36,8 +37,8 @@ class HeadroomDisk:
 
     def __init__(self, disk: Disk) -> None:
         self._disk = disk
-        self._measured = disk if isinstance(disk, MeasuredDisk) else None
-        self.is_measured = self._measured is not None
+        self._space: Callable[[], tuple[int, int] | None] | None = getattr(disk, "space", None)
+        self.is_measured = self._space is not None
         self.free = _UNLIMITED
         """The free bytes at the last measurement, not counting the reserve."""
         self.margin = 0
@@ -70,7 +71,7 @@ class HeadroomDisk:
 
     def measure(self) -> None:
         """Update the free space and everything that depends on it. No file is changed."""
-        space = None if self._measured is None else self._measured.space()
+        space = None if self._space is None else self._space()
         if space is None:
             self.free, self.file_max, self.margin, self._reserve_max = _UNLIMITED, _UNLIMITED, 0, 0
         else:
@@ -148,7 +149,7 @@ class HeadroomDisk:
         self.measure()
         self._is_over_quota = self._is_over_quota or self.free > size + _BLOCKS
         self.measure()
-        if self._measured is None or not self._read_reserve():
+        if not self.is_measured or not self._read_reserve():
             raise error
         # Only a part is given up, because the program that filled the disk would take the rest.
         self._reserve = max(0, self._reserve - max(0, size - self.free) - _BLOCKS)

@@ -27,7 +27,7 @@ from refjs.jetstream.api.metadata_log import MetadataLog
 from refjs.jetstream.api.paging import LIST_PAGE, NAMES_PAGE, page_of
 from refjs.jetstream.api.request import ApiRequest
 from refjs.jetstream.api.subject_counts import SubjectCounts
-from refjs.jetstream.streams.admission import can_erase
+from refjs.jetstream.disk_space import can_erase
 from refjs.jetstream.streams.incremental import purge
 from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.replica.metadata_entries import AssignStream, MetaEntry, ReassignStream, RemoveStream

@@ -20,7 +20,7 @@ from refjs.errors.table import ApiError
 from refjs.jetstream.account_quota import AccountQuota
 from refjs.jetstream.backups.backup_content import BackupReader
 from refjs.jetstream.consumers.advisories import Advisories
-from refjs.jetstream.streams.admission import has_disk_space
+from refjs.jetstream.disk_space import has_disk_space
 from refjs.replica.entries import RestorePart
 from refjs.stream.store import MessageStore
 from refjs.types.config import StorageKind, StreamConfig

@@ -9,7 +9,8 @@ from refjs.engine.request_info import without_request_info
 from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.jetstream.account_quota import AccountQuota
-from refjs.types.config import Compression, StorageKind, StreamConfig
+from refjs.jetstream.disk_space import has_disk_space
+from refjs.types.config import StorageKind, StreamConfig
 from refjs.types.log_line import Level
 from refjs.wire import headers
 
@@ -25,28 +26,6 @@ def as_stored(block: bytes, *, is_traced: bool = False) -> bytes:
     if not block or block.startswith(headers.VERSION_LINE):
         return block
     return headers.without_status(block)
-
-
-def has_disk_space(engine: Engine, storage: StorageKind, size: int) -> bool:
-    """Return whether the disk has room for ``size`` more bytes of messages, and log it if not (STR-LIM-014)."""
-    # In a cluster, the Raft log of a memory stream is on disk too.
-    if (storage is StorageKind.MEMORY and engine.cluster_view.is_standalone) or engine.logs.disk.accepts(size):
-        return True
-    log_full_disk(engine)
-    return False
-
-
-def can_erase(engine: Engine, config: StreamConfig) -> bool:
-    """Return whether the disk has room for a secure delete, which rewrites a compressed file uncompressed."""
-    disk = engine.logs.disk
-    return not disk.is_low or config.compression is not Compression.S2 or 3 * disk.room >= 2 * disk.margin
-
-
-def log_full_disk(engine: Engine) -> None:
-    """Log that the disk is full. Repeated lines are rate limited."""
-    disk = engine.logs.disk
-    text = f"JetStream refuses new messages because the disk is full ({disk.free} bytes free, {disk.margin} needed)"
-    engine.log_rate_limited(Level.ERROR, text, "full disk")
 
 
 def quota_error(

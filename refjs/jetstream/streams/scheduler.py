@@ -12,7 +12,7 @@ from typing import Final, final
 
 from refjs.engine.engine import Engine
 from refjs.engine.timers import Timer
-from refjs.jetstream.streams.admission import has_disk_space
+from refjs.jetstream.disk_space import has_disk_space
 from refjs.stream.cron import Offset
 from refjs.stream.entries import Fire
 from refjs.stream.schedules import ZONE, find_loss, next_text, pattern_of, target_of, zone_of

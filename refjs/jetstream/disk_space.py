@@ -1,0 +1,29 @@
+"""Decides which requests a full disk must refuse (STR-LIM-014)."""
+
+from __future__ import annotations
+
+from refjs.engine.engine import Engine
+from refjs.types.config import Compression, StorageKind, StreamConfig
+from refjs.types.log_line import Level
+
+
+def has_disk_space(engine: Engine, storage: StorageKind, size: int) -> bool:
+    """Return whether the disk has room for ``size`` more bytes of messages, and log it if not (STR-LIM-014)."""
+    # In a cluster, the Raft log of a memory stream is on disk too.
+    if (storage is StorageKind.MEMORY and engine.cluster_view.is_standalone) or engine.logs.disk.accepts(size):
+        return True
+    log_full_disk(engine)
+    return False
+
+
+def can_erase(engine: Engine, config: StreamConfig) -> bool:
+    """Return whether the disk has room for a secure delete, which rewrites a compressed file uncompressed."""
+    disk = engine.logs.disk
+    return not disk.is_low or config.compression is not Compression.S2 or 3 * disk.room >= 2 * disk.margin
+
+
+def log_full_disk(engine: Engine) -> None:
+    """Log that the disk is full. Repeated lines are rate limited."""
+    disk = engine.logs.disk
+    text = f"JetStream refuses new messages because the disk is full ({disk.free} bytes free, {disk.margin} needed)"
+    engine.log_rate_limited(Level.ERROR, text, "full disk")
