@@ -379,11 +379,17 @@ class MessageIndex:
 
     def _read(self, page: _Page) -> bytes:
         try:
-            return self._body_store.read(page.location)
+            return self._read_copy(page, page.location)
         except LostBodyError:
             # The first copy of the index page is unreadable, so rewrite the page later to restore two copies.
             page.changes += _FEW_CHANGES
-            return self._body_store.read(page.twin)
+            return self._read_copy(page, page.twin)
+
+    def _read_copy(self, page: _Page, location: int) -> bytes:
+        data = self._body_store.read(location)
+        if len(data) != page.size:  # An old version of the file can have another intact record at this location.
+            raise LostBodyError("an index page was replaced by other data")
+        return data
 
     def _release(self, page: _Page) -> None:
         if page.location:
