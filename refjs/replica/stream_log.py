@@ -404,7 +404,10 @@ class StreamLog(Log[GroupEntry]):
         erased, self._erased = self._erased, []
         if self._sparse:  # Compaction may have left copies of the moved messages.
             self._empty(1 << 60)
-        if self._has_moved or any(location >> SEGMENT_SHIFT == self._segments.number for location in erased):
+        segments = self._segments
+        # ``remove_copies`` deletes the segments that are unused now, but the newest checkpoint may still need them.
+        has_unused = any(not used and each < segments.number - 1 for each, used in segments.usage.used().items())
+        if self._has_moved or has_unused or any(location >> SEGMENT_SHIFT == segments.number for location in erased):
             self.checkpoint()
         for location in erased:
             self.body_store.erase(location)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from contextlib import suppress
 
 import pytest
 
@@ -474,3 +475,20 @@ def test_a_segment_that_is_newer_than_what_was_synced_costs_nothing() -> None:
     server.restart()
     assert _extent(server) == (3, 3)
     assert _errors(server) == []
+
+
+@pytest.mark.req("STR-MDEL-001")
+def test_an_erasure_keeps_the_segments_that_the_newest_checkpoint_needs() -> None:
+    """After any write of the erasure, a restart finds the index pages that the checkpoint refers to."""
+    for writes in range(8):
+        disk = FailingDisk(MemoryDisk(), InterruptedError())
+        server = VirtualServer(disk=disk)
+        request(server, b"$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["s"]})
+        request(server, b"s", "m" * 5000)
+        for _ in range(2):
+            _log_of(server).checkpoint()
+        disk.left = writes
+        with suppress(InterruptedError):
+            request(server, b"$JS.API.STREAM.MSG.DELETE.S", {"seq": 1})
+        disk.left = -1
+        assert not [text for text in _errors(VirtualServer(disk=disk)) if "index is damaged" in text]
