@@ -237,7 +237,7 @@ class MetadataRepair:
         group, _, key = directory.partition("~")
         if directory.endswith(".log"):
             raise _UnknownStreamError("it has the file format of an early version")
-        if key not in (self._keys.current, *self._keys.former):
+        if key != self._keys.current and key not in self._keys.former:
             raise _UnknownStreamError("it is encrypted with a key that is not configured")
         segments = Segments(ReadOnlyDisk(self._disk), _STREAMS + directory, self._keys.cipher(key, group))
         try:

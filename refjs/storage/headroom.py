@@ -21,7 +21,9 @@ _RESERVE_MIN: Final = 64 << 10
 _RESERVE_SHARE: Final = 32
 """On a small disk, the margin is an eighth of the disk and the reserve is a 32nd."""
 _STEP: Final = _RESERVE_MAX // 2
-"""The most bytes that are accepted between two measurements. The reserve covers them if the disk fills meanwhile."""
+"""The bytes that are accepted between two measurements. The reserve covers them if the disk fills meanwhile."""
+_STEP_SHARE: Final = 1024
+"""With plenty of free space, this fraction of it is accepted instead, because measuring would slow large publishes."""
 _BLOCKS: Final = 8 << 10
 """The space that a write can need in addition to its data, because files and directories grow in whole blocks."""
 _CHECKPOINTS: Final = 3
@@ -85,7 +87,8 @@ class HeadroomDisk:
         needed = self.margin + (self.margin // 16 if self.is_full else 0)
         self.is_full = space is not None and self.free <= needed
         self.is_low = self.is_full or self.free < 2 * self.margin + self._refused_size
-        self.credit = -1 if self.is_full else min(self.accepted + _STEP, self.free - self.margin)
+        step = _STEP if space is None else max(_STEP, self.free // _STEP_SHARE)
+        self.credit = -1 if self.is_full else min(self.accepted + step, self.free - self.margin)
         if not self.is_low:
             self._alarm_below = _UNLIMITED
         elif self.room < self._alarm_below:

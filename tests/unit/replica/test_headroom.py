@@ -140,7 +140,7 @@ def test_other_removals_free_a_full_disk(by: str, how: str) -> None:
 
 @pytest.mark.req("STR-LIM-014")
 @_FILLERS
-@pytest.mark.parametrize("retention", ["limits", "workqueue"])
+@pytest.mark.parametrize("retention", [pytest.param("limits", marks=pytest.mark.slow), "workqueue"])
 def test_consumers_work_on_a_full_disk(by: str, retention: str) -> None:
     """Deliveries and acks that add up to more than the remaining space do not use it up."""
     server = _Server(retention=retention)

@@ -76,7 +76,7 @@ def test_a_stream_continues_without_its_one_full_replica(full: str, remedy: str)
 @pytest.mark.parametrize(
     ("by", "storage", "purge"),
     [
-        ("stream", "file", {}),
+        pytest.param("stream", "file", {}, marks=pytest.mark.slow),
         ("stream", "file", {"keep": 100}),
         ("stream", "memory", {}),
         ("program", "file", {"keep": 20}),
