@@ -113,7 +113,7 @@ def test_random_damage_to_a_random_history_changes_no_stream(monkeypatch: pytest
         random = Random(seed)
         print("seed", seed)
         monkeypatch.setattr(log, "_LONG", random.choice([1_000, 1 << 20]))
-        store = _Store(random.choice([NoKeys(), NoKeys(), ConfiguredKeys(CHACHA, "k")]))
+        store = _Store(ConfiguredKeys(CHACHA, "k") if random.randrange(3) == 2 else NoKeys())
         for _ in range(2):
             for _ in range(random.randint(1, 12)):
                 _change(store, random)
