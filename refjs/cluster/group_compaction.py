@@ -11,6 +11,7 @@ from contextlib import suppress
 from typing import final
 
 from refjs.cluster import snapshot_download
+from refjs.cluster.full_disk import may_compact, outgrows_disk, reclaim_space, watch_space
 from refjs.cluster.group import Group
 from refjs.cluster.group_bodies import GroupBodies
 from refjs.cluster.logs import META, ClusterLogs
@@ -60,18 +61,28 @@ class GroupCompaction:
             self._follow_with_bodies(group, group.body_store, jetstream)
         if group.dropped or group.raft.halted:
             return
+        is_low = watch_space(self._logs.disk, group, jetstream)
         if group.erased and group.state_health is not ReplicaHealth.BROKEN:
             self._erase(group, jetstream)
         if group.work.is_due:
             self._exchange(group, jetstream)
         # While a snapshot is being fetched or waits to be restored, the files no longer belong to the current replica.
         is_replaced = group.work.download is not None or group.raft.state.restoring is not None
-        if is_replaced or group.health >= ReplicaHealth.BROKEN:
-            return
+        if not is_replaced and group.health < ReplicaHealth.BROKEN:
+            self._maintain(group, jetstream, is_low=is_low)
+
+    def _maintain(self, group: Group, jetstream: JetStream, *, is_low: bool) -> None:
+        """Offer a snapshot, compact the log, reclaim disk space and compress, as far as each is due."""
+        disk = self._logs.disk
         if group.raft.state.snapshot_wanted:
             self._offer(group, jetstream)
-        if group.is_long(self._entries_max):
+        if group.is_long(self._entries_max) and may_compact(disk, group):
             self._shorten(group, jetstream)
+        elif outgrows_disk(disk, group):
+            self._compact(group, jetstream, jetstream.size_of(group.name))
+        if is_low:
+            reclaim_space(disk, group, jetstream)
+            return
         if group.body_store is not None and group.body_store.has_waste():
             self._give_back(group, group.body_store, jetstream)
         if group.body_store is not None and not group.raft.halted:

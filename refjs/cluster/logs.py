@@ -33,6 +33,7 @@ from refjs.replica.replica import Replica
 from refjs.storage.body_store import SEGMENT_SHIFT
 from refjs.storage.cipher import Keyring, WrongKey
 from refjs.storage.disk import Disk, DiskError, NotAllowed, Unreadable
+from refjs.storage.headroom import with_headroom
 from refjs.storage.log import ClosedLog, Log
 from refjs.storage.store_format import MARKERS, STANDALONE_META, mark_format
 from refjs.types.capability import Capability
@@ -114,7 +115,7 @@ class ClusterLogs(Logs):
         """The last index of the meta log that was on disk when this server started."""
         self._unapplied: list[Entry] = []
         """The meta log entries that were on disk at startup and have not yet been replaced by a snapshot."""
-        self._disk = disk
+        self._disk = self.disk = with_headroom(disk)
         self._rng = rng
         self.now = now
         self.groups: dict[str, Group] = {}

@@ -11,7 +11,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Container, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING
 
 from refjs.errors import table
 from refjs.errors.table import ApiError
@@ -19,6 +19,7 @@ from refjs.storage.body_store import LostBodyError
 from refjs.storage.cipher import Keyring, WrongKey
 from refjs.storage.codec import CorruptData
 from refjs.storage.disk import Disk, NotAllowed, Unreadable
+from refjs.storage.headroom import HeadroomDisk, with_headroom
 from refjs.types.config import StorageKind, StreamConfig
 from refjs.types.log_line import Level, LogLine
 from refjs.types.message import LostMessage
@@ -35,6 +36,8 @@ if TYPE_CHECKING:
 class Logs(ABC):
     """Opens the metadata log and the stream logs, and returns each log together with its recovered contents."""
 
+    disk: HeadroomDisk
+    """The disk that holds the logs."""
     gathers: bool = False
     """Whether proposed entries are buffered until ``flush`` instead of being written immediately."""
 
@@ -152,10 +155,6 @@ def fault_of(error: Exception) -> str:
     return "it needs another key or a later version" if isinstance(error, WrongKey) else "its log is damaged"
 
 
-_UNASSIGNED: Final = "unborn/"
-"""The directory of the marker files that identify streams whose restore has not yet completed."""
-
-
 class LocalLogs(Logs):
     """The logs of a standalone server, which keeps file streams on ``disk`` and memory streams in memory.
 
@@ -165,8 +164,16 @@ class LocalLogs(Logs):
 
     gathers = True
 
-    def __init__(self, disk: Disk, server_name: str, keys: Keyring, *, sync_always: bool = False) -> None:
-        self._disk = disk
+    def __init__(
+        self, disk: Disk, server_name: str, keys: Keyring, *, sync_always: bool = False, accounts: Sequence[str] = ()
+    ) -> None:
+        """``accounts`` names the configured accounts, which a repair of the metadata log may need."""
+        self._accounts = accounts
+        self.disk = with_headroom(disk)
+        self._alarms = 0
+        """The value of ``disk.alarms`` when all streams were last asked to free space."""
+        self._deleted: set[str] = set()
+        """The groups that the metadata log creates and later deletes, if the disk was low on space at startup."""
         self._keys = keys
         self._server_name = server_name
         self._sync_always = sync_always
@@ -190,7 +197,7 @@ class LocalLogs(Logs):
 
     def open_meta(self) -> tuple[Log[MetaEntry], list[tuple[int, MetaEntry]]]:
         opened = self.open_own_meta()
-        if self._disk.list("_meta_/"):  # A server process serves some of them (``cluster.detached``).
+        if self.disk.list("_meta_/"):  # A server process serves some of them (``cluster.detached``).
             text = "JetStream streams that were stored in cluster mode are not served in standalone mode"
             self._lines.append(LogLine(Level.WARN, text))
         return opened
@@ -201,21 +208,36 @@ class LocalLogs(Logs):
         from refjs.storage.log import DurableLog
         from refjs.storage.store_format import standalone_meta
 
-        file, cipher = standalone_meta(self._disk, self._keys)
-        log, held = DurableLog.open(self._disk, file, MetadataCodec(), cipher)
-        if log.damage is not None:
-            self._lines.append(LogLine(Level.ERROR, f"JetStream log {log.damage}; the log accepts no new entries"))
-        elif log.torn_bytes:
+        self._repair_meta()
+        file, cipher = standalone_meta(self.disk, self._keys)  # A repaired log may still need the current key.
+        log, held = DurableLog.open(self.disk, file, MetadataCodec(), cipher)
+        if log.torn_bytes:
             text = f"JetStream log {file}: truncated the last {log.torn_bytes} bytes, which were never fsynced"
             self._lines.append(LogLine(Level.WARN, text))
-        elif not log.last_index and self._disk.list("streams/"):
-            text = f"JetStream log {file} is missing, so the streams in streams/ cannot be loaded"
-            self._lines.append(LogLine(Level.ERROR, f"{text}; their files are left untouched"))
         if log.repaired:
             self._lines.append(LogLine(Level.WARN, f"JetStream log {log.repaired}"))
         known: list[tuple[int, MetaEntry]] = [(0, each) for each in read_assignments(log.snapshot)]
         self._known = {entry.group for _, entry in known + held if isinstance(entry, AssignStream)}
+        self._deleted = _list_deleted(known + held) if self.disk.is_low else set()
         return log, known + held
+
+    def _repair_meta(self) -> None:
+        """Repair the metadata log if it is damaged or missing (CFG-JS-011, CFG-JS-012)."""
+        from refjs.replica.metadata_salvage import UNIDENTIFIED, SalvagedLog
+        from refjs.storage.store_format import has_standalone_meta, standalone_meta
+
+        disk, keys = self.disk, self._keys
+        if not has_standalone_meta(disk):
+            if not disk.list("streams/"):
+                return
+            from refjs.replica.metadata_repair import check_keys
+
+            check_keys(disk, keys)
+        log = SalvagedLog(disk, *standalone_meta(disk, keys))
+        if log.problem or log.is_torn or log.is_missing or disk.list(UNIDENTIFIED):
+            from refjs.replica.metadata_repair import MetadataRepair
+
+            self._lines += MetadataRepair(disk, keys, log, self._accounts, self._server_name).run()
 
     def open_group(
         self, assignment: AssignStream, config: StreamConfig, profile: Profile
@@ -224,10 +246,11 @@ class LocalLogs(Logs):
         from refjs.replica.stream_files import StreamFiles
         from refjs.storage.log import ClosedLog, LocalLog
 
-        if config.storage is StorageKind.MEMORY:
+        # Replaying the creation of a deleted stream would write new files.
+        if config.storage is StorageKind.MEMORY or assignment.group in self._deleted:
             return LocalLog(), Replica(config, assignment.timestamp, profile)
         try:
-            log = StreamFiles(self._disk, self._keys, assignment).open(config, profile, self._encrypted_groups)
+            log = StreamFiles(self.disk, self._keys, assignment).open(config, profile, self._encrypted_groups)
         except (NotAllowed, Unreadable, WrongKey, LostBodyError, CorruptData) as error:
             self._lines.append(LogLine(Level.ERROR, f"JetStream stream {assignment.name!r} is offline: {error}"))
             hidden = isinstance(error, (NotAllowed, Unreadable))
@@ -245,28 +268,30 @@ class LocalLogs(Logs):
         from refjs.replica.stream_files import encrypted_groups
 
         if self._encrypted is None:
-            self._encrypted = encrypted_groups(self._disk)
+            self._encrypted = encrypted_groups(self.disk)
         return self._encrypted
 
     def mark_unassigned(self, assignment: AssignStream) -> None:
         self._unassigned[assignment.group] = _note_of(assignment.group)
-        self._disk.replace(self._unassigned[assignment.group], assignment.group.encode())
+        self.disk.replace(self._unassigned[assignment.group], assignment.group.encode())
 
     def clear_unassigned(self, known: set[str]) -> None:
-        for note in self._disk.list(_UNASSIGNED):
+        from refjs.replica.metadata_salvage import UNASSIGNED
+
+        for note in self.disk.list(UNASSIGNED):
             with suppress(Unreadable):
-                group = self._disk.read(note).decode(errors="replace")
+                group = self.disk.read(note).decode(errors="replace")
                 # Ignore a damaged marker file, because a truncated group name could match the files of every stream.
                 if group not in known and _note_of(group) == note:
-                    for name in self._disk.list(f"streams/{group}"):
-                        self._disk.remove(name)
-            self._disk.remove(note)
+                    for name in self.disk.list(f"streams/{group}"):
+                        self.disk.remove(name)
+            self.disk.remove(note)
 
     def _clear_unassigned_mark(self, group: str) -> None:
         """Delete the marker that ``mark_unassigned`` wrote for ``group``, if there is one."""
         note = self._unassigned.pop(group, "")
         if note:
-            self._disk.remove(note)
+            self.disk.remove(note)
 
     def drop_group(self, assignment: AssignStream) -> None:
         from refjs.replica.stream_files import StreamFiles
@@ -276,10 +301,14 @@ class LocalLogs(Logs):
         log = self._streams.pop(assignment.group, None)
         if log is not None:
             log.end()
-        StreamFiles(self._disk, self._keys, assignment).remove()
+        StreamFiles(self.disk, self._keys, assignment).remove()
         self._has_dropped = self._sync_always
 
     def flush(self) -> None:
+        if self._alarms != self.disk.alarms:  # Idle streams must free their unused space too.
+            self._alarms = self.disk.alarms
+            for log in self._streams.values():
+                log.go_on()
         if not self._touched and not self._has_dropped:
             return
         touched = self._touched.copy()
@@ -290,7 +319,7 @@ class LocalLogs(Logs):
             if log.flush():
                 self._rolled.append(log)
         if promised and self._sync_always:
-            self._disk.sync_now()
+            self.disk.sync_now()
 
     def take_sync(self) -> bool:
         if not self._rolled or self._cleaning:
@@ -307,7 +336,8 @@ class LocalLogs(Logs):
 
     def prepare_restart(self) -> None:
         self.flush()
-        for log in self._streams.values():
+        self.disk.measure()
+        for log in () if self.disk.is_low else self._streams.values():
             log.shorten_replay()
 
     def end(self) -> None:
@@ -339,6 +369,22 @@ class LocalLogs(Logs):
         return lines
 
 
+def _list_deleted(entries: list[tuple[int, MetaEntry]]) -> set[str]:
+    """Return the groups of the streams that ``entries`` create and then delete."""
+    from refjs.replica.metadata_entries import AssignStream, RemoveStream
+
+    created: dict[tuple[str, str], list[AssignStream]] = {}
+    deleted: set[str] = set()
+    for _, entry in entries:
+        if isinstance(entry, AssignStream):
+            created.setdefault((entry.account, entry.name), []).append(entry)
+        elif isinstance(entry, RemoveStream):
+            deleted.update([each.group for each in created.pop((entry.account, entry.name), []) if entry.means(each)])
+    return deleted
+
+
 def _note_of(group: str) -> str:
     """Return the name of the marker file for a group whose stream is not in the metadata yet."""
-    return f"{_UNASSIGNED}{group.rpartition('-')[2]}"
+    from refjs.replica.metadata_salvage import UNASSIGNED
+
+    return f"{UNASSIGNED}{group.rpartition('-')[2]}"

@@ -27,8 +27,16 @@ class Unreadable(DiskError):  # noqa: N818 - named after the condition
     """No process can read the file, for example because of a bad sector. Other files may still be intact."""
 
 
+class DiskFull(DiskError):  # noqa: N818 - named after the condition
+    """A write failed for lack of space and left the file's contents unchanged, so it can be retried."""
+
+
 class Disk(Protocol):
-    """A flat set of files, named by slash-separated paths. Every method may raise ``DiskError``."""
+    """A flat set of files, named by slash-separated paths. Every method may raise ``DiskError``.
+
+    A disk may also have a method ``space()`` that returns its free bytes and its total bytes, or None if they are
+    unknown. JetStream then keeps working when the disk is full (``storage.headroom``).
+    """
 
     def append(self, name: str, data: bytes) -> None:
         """Append ``data`` to the file ``name``, and create the file if it does not exist."""

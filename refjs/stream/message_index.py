@@ -21,6 +21,7 @@ from typing import Final, NamedTuple, final
 
 from refjs.storage.body_store import REDUNDANT, SEGMENT_SHIFT, BodyStore, LostBodyError
 from refjs.storage.codec import Reader, Writer
+from refjs.storage.records import OVERHEAD
 from refjs.stream.page_encoding import decode_page, encode_page
 from refjs.types.message import StoredMessage
 from refjs.types.units import Nanos, Seq
@@ -392,7 +393,7 @@ class MessageIndex:
 
     def _check_twin(self, page: _Page) -> None:
         try:
-            self._body_store.read(page.twin)
+            self._read_copy(page, page.twin)
         except LostBodyError:
             page.changes += _FEW_CHANGES
 
@@ -483,16 +484,22 @@ class MessageIndex:
 
     def _read(self, page: _Page) -> bytes:
         try:
-            return self._body_store.read(page.location)
+            return self._read_copy(page, page.location)
         except LostBodyError:
             # The first copy of the index page is unreadable, so rewrite the page later to restore two copies.
             if not page.twin:
                 raise
             page.changes += 0 if self._is_frozen else _FEW_CHANGES
         try:
-            return self._body_store.read(page.twin)
+            return self._read_copy(page, page.twin)
         except LostBodyError:
             return self._body_store.read_combined(page.location, page.twin)
+
+    def _read_copy(self, page: _Page, location: int) -> bytes:
+        data = self._body_store.read(location)
+        if len(data) != page.size:  # An old version of the file can have another intact record at this location.
+            raise LostBodyError("an index page was replaced by other data")
+        return data
 
     def _release(self, page: _Page) -> None:
         if page.location:
@@ -529,6 +536,12 @@ class MessageIndex:
                 with suppress(LostBodyError):  # The page is rebuilt at the next start.
                     page.twin = self._write_again(page.twin, self._read(page))
         self._write_table(writer)
+
+    def measure(self) -> int:
+        """Return an upper bound of the bytes that ``write`` adds to the disk and to its writer after ``save_all``."""
+        pages = self._pages.values()
+        twins = sum([page.size + OVERHEAD for page in pages if not page.twin])
+        return twins + sum([8 * _FIELDS + 4 + page.absent.bit_length() // 8 for page in pages]) + 8 * len(self.missing)
 
     def _write_table(self, writer: Writer) -> None:
         writer.u64(self.end)

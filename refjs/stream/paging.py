@@ -26,6 +26,8 @@ Keeping most of the cache in memory means that each spill writes few messages an
 """
 _SPILLED_PER_STEP: Final = 1024
 """The maximum number of messages that one call of ``save_index`` moves from memory to disk."""
+_CHAIN_SIZE: Final = 20
+"""The bytes that a checkpoint usually has for each subject, in addition to the subject itself."""
 
 
 def make_room(store: MessageStore) -> None:
@@ -93,6 +95,13 @@ def save_all(store: MessageStore) -> None:
     spill_to_disk(store)
     if store.pages is not None:
         store.pages.save_all()
+
+
+def measure_index(store: MessageStore) -> int:
+    """Call ``save_all``, and return an estimate of the disk space that ``write_index`` then needs."""
+    save_all(store)
+    subjects = sum([len(chain.subject) + _CHAIN_SIZE for chain in store.chains if chain is not None])
+    return subjects + (0 if store.pages is None else store.pages.measure())
 
 
 def write_index(store: MessageStore, writer: Writer) -> None:

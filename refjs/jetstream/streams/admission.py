@@ -9,6 +9,7 @@ from refjs.engine.request_info import without_request_info
 from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.jetstream.account_quota import AccountQuota
+from refjs.jetstream.disk_space import has_disk_space
 from refjs.types.config import StorageKind, StreamConfig
 from refjs.types.log_line import Level
 from refjs.wire import headers
@@ -31,6 +32,8 @@ def quota_error(
     engine: Engine, account: Account, quota: AccountQuota, config: StreamConfig, size: int
 ) -> ApiError | None:
     """Return and log an error if ``size`` more bytes would exceed the server's or the account's limit (CFG-JS-007)."""
+    if not has_disk_space(engine, config.storage, size):
+        return table.INSUFFICIENT_RESOURCES
     if quota.exhausts_server(config.storage, size):
         log_server_limit(engine, config.storage)
         return table.INSUFFICIENT_RESOURCES

@@ -11,11 +11,12 @@ from __future__ import annotations
 
 import errno
 import os
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final, TypeVar, final
 
+from refjs.server.machine.space import measure_space
 from refjs.server.machine.syncs import (
     DIRECTORY_MODE,
     POSIX,
@@ -26,6 +27,7 @@ from refjs.server.machine.syncs import (
     copy_file,
     open_file,
     reported,
+    temporary_for,
     write_all,
 )
 from refjs.storage.disk import DiskError, NotAllowed
@@ -38,6 +40,8 @@ Caching paths saves time, because the server fsyncs the same files repeatedly.
 """
 _OPEN_SYNCS_MAX: Final = 32
 """The maximum number of files that one batch of fsyncs keeps open at the same time."""
+_SPACE_LOW: Final = 256 << 20
+"""The free bytes below which a measurement must include the space of the files that were just deleted."""
 _TOO_MANY_OPEN: Final = (errno.EMFILE, errno.ENFILE)
 _LOCK: Final = ".lock"
 _OURS: Final = (_LOCK, UNSYNCED)
@@ -83,6 +87,7 @@ class FileDisk:
         self._reading: dict[str, int] = {}
         self._closer = ThreadPoolExecutor(1, "closer")
         """A thread that closes deleted files. Closing a deleted file frees its disk space, which can be slow."""
+        self._closing: Future[None] | None = None
         self._unsynced: set[str] = set()
         self._syncing: dict[str, PendingSync] = {}
         """The files that another thread is currently fsyncing."""
@@ -103,7 +108,7 @@ class FileDisk:
         except DiskError:
             os.close(self._lock)
             raise
-        _remove_empty_directories(root / "streams")
+        _remove_leftovers(root / "streams")
 
     def append(self, name: str, data: bytes) -> None:
         """Append ``data`` to the file ``name``. If only part of the data is written, the append is rolled back."""
@@ -131,8 +136,11 @@ class FileDisk:
             try:
                 write_all(descriptor, data)
             except OSError:
-                with suppress(OSError):
+                # If the rollback fails too, the write must not be reported as one that can be retried.
+                try:
                     os.ftruncate(descriptor, size)
+                except OSError as error:
+                    raise DiskError(f"write {path}: {(error.strerror or '').lower()}") from error
                 raise
         if self._sync_always:
             self.sync_now()
@@ -186,8 +194,7 @@ class FileDisk:
         """
         path = self._path(name)
         self._forget(name)
-        temporary = path.with_name(path.name + TEMPORARY)
-        with reported("write", path):
+        with reported("write", path), temporary_for(path) as temporary:
             self._make_directory(path.parent)
             descriptor = self._open(temporary, os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
             try:
@@ -224,14 +231,26 @@ class FileDisk:
             with ExitStack() as after:
                 if POSIX:
                     with suppress(OSError):  # If the file is inaccessible, the ``unlink`` call below reports the error.
-                        after.callback(self._closer.submit, os.close, open_file(path, os.O_RDONLY))
+                        after.callback(self._close_deleted, open_file(path, os.O_RDONLY))
                 path.unlink(missing_ok=True)
             self._unsynced_directories.add(path.parent)
+
+    def _close_deleted(self, descriptor: int) -> None:
+        self._closing = self._closer.submit(os.close, descriptor)
+
+    def space(self) -> tuple[int, int] | None:
+        """Return the free bytes and the total bytes of the file system, or None if it does not report them."""
+        space = measure_space(self.root)
+        if self._closing is not None and space is not None and space[0] < _SPACE_LOW:
+            wait([self._closing])  # A deleted file occupies its space until it is closed.
+            self._closing, space = None, measure_space(self.root)
+        return space
 
     def list(self, prefix: str) -> list[str]:
         """Return the sorted file names that start with ``prefix``.
 
-        An unreadable directory raises an error instead of being treated as empty.
+        An unreadable directory raises an error instead of being treated as empty. Temporary files are removed on the
+        way. A server lists its files at startup anyway, so this cleanup needs no scan of its own.
         """
         start = self.root / prefix.rpartition("/")[0]
 
@@ -247,8 +266,8 @@ class FileDisk:
                 if beginning and Path(directory) == start:
                     folders[:] = [folder for folder in folders if folder.startswith(beginning)]
                 relative = Path(directory).relative_to(self.root)
-                names += [(relative / file).as_posix() for file in files if file not in _OURS]
-        return sorted(name for name in names if name.startswith(prefix) and not name.endswith(TEMPORARY))
+                names += [(relative / file).as_posix() for file in _sweep(directory, files) if file not in _OURS]
+        return sorted(name for name in names if name.startswith(prefix))
 
     def begin_sync(self) -> PendingSync:
         """Start an fsync of all data written so far.
@@ -415,10 +434,22 @@ def _hard_link(path: Path, target: Path) -> bool:
     return True
 
 
-def _remove_empty_directories(root: Path) -> None:
-    """Remove the empty directories that deleted streams left under ``root``."""
+def _sweep(directory: str, files: list[str]) -> list[str]:
+    """Remove the temporary files among ``files``, and return the other names.
+
+    Only a killed process leaves a temporary file. The file can hold a message that has been erased since.
+    """
+    for file in files:
+        if file.endswith(TEMPORARY):
+            with suppress(OSError):  # A stream whose directory is read-only reports that itself.
+                Path(directory, file).unlink()
+    return [file for file in files if not file.endswith(TEMPORARY)]
+
+
+def _remove_leftovers(root: Path) -> None:
+    """Remove the temporary files and the empty directories that deleted streams left under ``root``."""
     for directory, _, files in os.walk(root, topdown=False):
-        if not files:
+        if not _sweep(directory, files):
             with suppress(OSError):  # Removing a directory fails if it still has subdirectories.
                 Path(directory).rmdir()
 

@@ -16,11 +16,11 @@ from refjs.stream import store as message_store
 from refjs.stream.store import MessageStore
 from refjs.wire import headers
 from sim.checkers.online.leaks import check_leaks
+from sim.checkers.online.plain_files import read_plain
 from sim.histories.history import History
 from sim.histories.records import LeaksChecked
 from sim.world.disk import SimDisk
 from tests.properties.storage.model.contents import Contents, Message
-from tests.properties.storage.model.plain import plain_contents
 from tests.properties.storage.model.servers import Servers
 
 _FILES_MIN: Final = 24
@@ -73,7 +73,7 @@ def check_erased(servers: Servers, names: list[str], tokens: set[bytes]) -> None
     """Assert that no file of these servers holds an erased message, whether or not the power fails now."""
     for name in names if tokens else ():
         for durable in (False, True):
-            for file, data in plain_contents(servers.drives[name].files("", durable=durable), servers.keys).items():
+            for file, data in read_plain(servers.drives[name].files("", durable=durable), servers.keys).items():
                 found = [token for token in tokens if token in data]
                 assert not found, f"{file} on {name} still has the erased {found}"
 
