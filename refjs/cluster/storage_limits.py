@@ -229,7 +229,9 @@ class StorageLimits:
             backlog.fits_disk = self._fits_disk(backlog.size, growth)
             group = self._logs.groups.get(name)
             is_worth_asking = backlog.fits and backlog.fits_disk and growth <= 0 and not backlog.is_offered_snapshot
-            if group is not None and group.lacks_space and self.quota.disk.is_low and is_worth_asking:
+            # If nothing more is committed, a snapshot is useless, and its transfer would prevent an election.
+            is_behind = group is not None and group.lacks_space and backlog.commit > group.raft.commit
+            if group is not None and is_behind and self.quota.disk.is_low and is_worth_asking:
                 group.raft.renew(self._logs.now)
                 group.touch()
         else:

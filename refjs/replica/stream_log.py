@@ -352,7 +352,7 @@ class StreamLog(Log[GroupEntry]):
         reclaimer = self._reclaimer or Reclaimer(disk, segments, self.replica, lambda: segments.size)
         reclaimer.step(self.replica, self.checkpoint)
         self._reclaimer = None if reclaimer.is_done(self.replica) else reclaimer
-        if segments.size >= self._size_max() and not disk.is_full:
+        if segments.size > self._size_max() and not disk.is_full:
             self.checkpoint()
         if not may_compress(disk):
             segments.abandon_compression()

@@ -14,6 +14,7 @@ from refjs.storage.records import OVERHEAD
 from refjs.storage.segments import Segments
 from refjs.stream import store as message_store
 from refjs.stream.store import MessageStore
+from refjs.types.units import SECOND
 from refjs.wire import headers
 from sim.checkers.online.leaks import check_leaks
 from sim.checkers.online.plain_files import read_plain
@@ -78,11 +79,19 @@ def check_erased(servers: Servers, names: list[str], tokens: set[bytes]) -> None
                 assert not found, f"{file} on {name} still has the erased {found}"
 
 
+def check_idle(servers: Servers) -> None:
+    """Give the background work time to finish, and assert that no server writes after that."""
+    servers.run(5 * SECOND)
+    before = {name: drive.written for name, drive in servers.drives.items()}
+    servers.run(2 * SECOND)
+    assert {name: drive.written for name, drive in servers.drives.items()} == before, "an idle server keeps writing"
+
+
 def check_resources(servers: Servers) -> None:
     """Assert that disk space, the number of files and memory are in proportion to the stored messages."""
     for name, host in servers.hosts().items():
         history, node, store = History(), servers.nodes[name], host.replica.stream.store
-        check_leaks(history, name, servers.drives[name], node if servers.is_cluster else node.broker)
+        check_leaks(history, name, servers.drives[name], node if servers.is_cluster else node.broker, servers.keys)
         assert not [what for each in history.of(LeaksChecked) for what in each.needless], history.records
         files = [each for each in servers.drives[name].list("") if "/S-" in each]
         assert len(files) <= _FILES_MIN + store.bytes // _BYTES_PER_FILE, f"{len(files)} files for {store.bytes} bytes"

@@ -37,10 +37,14 @@ class Standalone:
 class Servers(ClusterNet):
     """A standalone server if ``size`` is 1, and otherwise a cluster."""
 
-    def __init__(self, size: int, seed: int, keys: Keyring, *, sync_always: bool, **options: Any) -> None:  # noqa: ANN401 - those of ClusterNet
+    def __init__(
+        self, size: int, seed: int, keys: Keyring, *, sync_always: bool, capacity: int, **options: Any
+    ) -> None:  # noqa: ANN401 - those of ClusterNet
         self.is_cluster = size > 1
         self.sync_always = sync_always
         self.drives = {f"n{number}": SimDisk(World(seed), Rng(seed + number)) for number in range(1, size + 1)}
+        for drive in self.drives.values():
+            drive.capacity = capacity
         self.fate = Fate.LOST
         """What the next power failure leaves of the unsynced writes."""
         super().__init__(size, seed=seed, keys=keys, **options)

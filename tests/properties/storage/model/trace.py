@@ -37,6 +37,7 @@ STEPS: Final = {
     "power_failure": 2,
     "lag": 2,
     "wipe": 1,
+    "full_disk": 1,
     "damage": 2,
     "damage_everywhere": 1,
     "damage_index": 1,
@@ -45,6 +46,8 @@ STEPS: Final = {
 OPTIONS: Final = ("empty", "large", "ids", "limits", "compression", "encryption", "small_sizes", "wrap", "interrupted")
 _SUBJECTS: Final = (b"s.a", b"s.b", b"s.c", b"s.d")
 _NEVER: Final = 10**15
+_CAPACITY: Final = 256 << 20
+_DISK_FULL: Final = 10023
 _NUMBERS: Final = 97
 """The number of segment numbers in a trace with the feature ``wrap``."""
 
@@ -78,7 +81,8 @@ class Trace:
         size, self.replicas = rng.choice([(1, 1), (1, 1), (3, 3), (3, 3), (3, 3), (3, 1)])
         options = {"compact_entries": rng.choice([3, 20, 10_000]), "retain_entries": rng.choice([0, 256])}
         always, incremental = rng.random() < 0.5, rng.random() < 0.5
-        self.servers = Servers(size, rng.getrandbits(32), keys, sync_always=always, in_parts=incremental, **options)
+        options |= {"in_parts": incremental, "capacity": _CAPACITY if "full_disk" in features else -1}
+        self.servers = Servers(size, rng.getrandbits(32), keys, sync_always=always, **options)
         self.model = Contents()
         if "limits" in features:
             self.model.max_msgs, self.model.max_msgs_per_subject = rng.choice([(40, -1), (-1, 6), (60, 20)])
@@ -110,7 +114,7 @@ class Trace:
             getattr(self, name)()
             self.stored |= self.model.messages
         self._check_all()
-        servers.run(5 * SECOND)
+        judge.check_idle(servers)
         if "small_sizes" in self.features:
             judge.check_resources(servers)
         for name in list(servers.nodes):
@@ -325,6 +329,48 @@ class Trace:
             self.servers.start(name)
             assert self.servers.run_until(lambda: name in self.servers.hosts())
             self._check_all()
+
+    def full_disk(self) -> None:
+        """Leave some disks almost no space. Only publishes may fail, and they succeed again once there is space."""
+        self._check_all()
+        servers, rng, features = self.servers, self.rng, self.features
+        self.features = features - {"interrupted"}
+        for name in self._choose_servers():
+            servers.drives[name].capacity = servers.drives[name].used + rng.choice([0, 1_000, 50_000])
+        servers.run(3 * SECOND)
+        steps = [self._try_publish, self.delete, self.purge, self.consume, self._restart_when_full]
+        for step in rng.choices(steps + [self.erase] * ("compression" not in features), k=4):
+            self.diary.append(f"{step.__name__} on the full disk")
+            step()
+            self.stored |= self.model.messages
+        servers.run(15 * SECOND)  # A full follower first asks for the stream's size, and then for a snapshot.
+        judge.check_idle(servers)
+        for drive in servers.drives.values():
+            drive.capacity = _CAPACITY
+        servers.run(3 * SECOND)
+        self.features = features
+        self._check_all()
+
+    def _restart_when_full(self) -> None:
+        """Restart servers. A follower may be unable to catch up, so only the leader is checked."""
+        for name in self._choose_servers():
+            self.servers.kill(name)
+            self.servers.start(name)
+        self.servers.run(5 * SECOND)
+        leader = self.client.server
+        assert judge.matches(self.servers.hosts()[leader], self.model)
+
+    def _try_publish(self) -> None:
+        message = self._new_message(plain=True)
+        ack = self.client.store(message.subject.decode(), message.payload)
+        if ack is None:  # The leader has room, but a quorum does not. A full follower then takes over.
+            assert self.replicas > 1, "the publish got no reply"
+            self.servers.run(20 * SECOND)
+            leader = self.client.server
+            if not judge.matches(self.servers.hosts()[leader], self.model):
+                self.model.publish(message)
+        elif ack.get("error", {}).get("err_code") != _DISK_FULL:
+            assert ack["seq"] == self.model.publish(message), ack
 
     def damage(self) -> None:
         """Overwrite a random range of one of the stream's files on one server."""
