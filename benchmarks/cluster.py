@@ -77,7 +77,7 @@ async def _ready(cluster: ClusterProcesses) -> None:
     while True:
         try:
             await client.jetstream(timeout=2).add_stream(name=STREAM, subjects=[STREAM], num_replicas=3)
-            if all(_page(server, "healthz") == {"status": "ok"} for server in cluster.servers.values()):
+            if all(page(server, "healthz") == {"status": "ok"} for server in cluster.servers.values()):
                 break
         except (Error, JetStreamError):
             pass
@@ -86,19 +86,20 @@ async def _ready(cluster: ClusterProcesses) -> None:
     await client.close()
 
 
-def _page(server: ServerProcess, name: str) -> dict[str, object]:
+def page(server: ServerProcess, name: str) -> dict[str, object]:
+    """Return a monitoring page, or an empty dictionary if the request fails."""
     try:
         with urllib.request.urlopen(f"{server.monitor_url}/{name}", timeout=5) as answer:
-            page = json.load(answer)
+            body = json.load(answer)
     except (URLError, OSError):
         return {}
-    return page if isinstance(page, dict) else {}
+    return body if isinstance(body, dict) else {}
 
 
 def _leader(cluster: ClusterProcesses) -> str:
     """Return who leads the stream, as the servers themselves say."""
     for server in cluster.servers.values():
-        text = json.dumps(_page(server, "jsz?streams=true&accounts=true").get("account_details", []))
+        text = json.dumps(page(server, "jsz?streams=true&accounts=true").get("account_details", []))
         for account in json.loads(text):
             for stream in account.get("stream_detail", []):
                 leader = stream["cluster"].get("leader")

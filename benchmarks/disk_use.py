@@ -23,11 +23,11 @@ from nats.errors import Error
 from refjs.testing.cluster import ClusterProcesses
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 
-_SUBJECT: Final = "orders"
+SUBJECT: Final = "orders"
 _BLOCK: Final = 512
 _QUIET_SECONDS: Final = 5
 _TIMEOUT_SECONDS: Final = 120
-_MIB: Final = 1 << 20
+MIB: Final = 1 << 20
 _WORDS: Final = ("created", "paid", "packed", "shipped", "delivered", "returned")
 
 
@@ -43,16 +43,16 @@ def main() -> None:
     print("| payload | compression | nats-server, MiB | refjs, MiB | ratio |\n| ---: | --- | ---: | ---: | ---: |")
     for size in arguments.sizes:
         for compression in arguments.compression:
-            config = {"name": "S", "subjects": [_SUBJECT], "num_replicas": arguments.replicas}
-            case = {**config, "compression": compression}, size, arguments.mib * _MIB // size
+            config = {"name": "S", "subjects": [SUBJECT], "num_replicas": arguments.replicas}
+            case = {**config, "compression": compression}, size, arguments.mib * MIB // size
             theirs, ours = [_measure(kind, *case, headers=arguments.headers) for kind in (RealServer, RefjsServer)]
-            row = f"| {size} B | {compression} | {theirs / _MIB:.1f} | {ours / _MIB:.1f} | {ours / theirs:.2f} |"
+            row = f"| {size} B | {compression} | {theirs / MIB:.1f} | {ours / MIB:.1f} | {ours / theirs:.2f} |"
             print(row, flush=True)
 
 
 def _measure(kind: Callable[..., ServerProcess], config: object, size: int, count: int, *, headers: bool) -> int:
     with ClusterProcesses(kind, 3) as cluster:
-        asyncio.run(_fill(cluster, config, size, count, {"Shop": "north"} if headers else None))
+        asyncio.run(fill(cluster, config, size, count, {"Shop": "north"} if headers else None))
         before, sizes = None, list[int]()
         while before != sizes:
             time.sleep(_QUIET_SECONDS)
@@ -79,7 +79,8 @@ def _text(size: int) -> bytes:
     return b"".join(documents)
 
 
-async def _ask(client: Client, endpoint: str, body: object) -> dict[str, dict[str, int]]:
+async def ask(client: Client, endpoint: str, body: object) -> dict[str, dict[str, int]]:
+    """Repeat a JetStream API request until it succeeds, and return the response."""
     deadline = time.monotonic() + _TIMEOUT_SECONDS
     while time.monotonic() < deadline:
         with suppress(Error):
@@ -91,20 +92,19 @@ async def _ask(client: Client, endpoint: str, body: object) -> dict[str, dict[st
     raise SystemExit(f"{endpoint} did not succeed within {_TIMEOUT_SECONDS} s")
 
 
-async def _fill(
-    cluster: ClusterProcesses, config: object, size: int, count: int, fields: dict[str, str] | None
-) -> None:
+async def fill(cluster: ClusterProcesses, config: object, size: int, count: int, fields: dict[str, str] | None) -> None:
+    """Create the stream ``S``, and publish ``count`` messages of ``size`` bytes with the headers ``fields``."""
     client = await nats.connect(cluster.urls)
-    await _ask(client, "STREAM.CREATE.S", config)
-    span = 16 * _MIB  # The text repeats only at a distance that no compressor's window reaches.
+    await ask(client, "STREAM.CREATE.S", config)
+    span = 16 * MIB  # The text repeats only at a distance that no compressor's window reaches.
     text = _text(span + size)
     for number in range(count):
         at = number * size % span
         if (count - 1 - number) % _BLOCK:
-            await client.publish(_SUBJECT, text[at : at + size], headers=fields)
+            await client.publish(SUBJECT, text[at : at + size], headers=fields)
         else:
-            await client.request(_SUBJECT, text[at : at + size], timeout=_TIMEOUT_SECONDS, headers=fields)
-    stored = (await _ask(client, "STREAM.INFO.S", {}))["state"]["messages"]
+            await client.request(SUBJECT, text[at : at + size], timeout=_TIMEOUT_SECONDS, headers=fields)
+    stored = (await ask(client, "STREAM.INFO.S", {}))["state"]["messages"]
     await client.close()
     if stored != count:
         raise SystemExit(f"the stream holds {stored} of {count} messages, so the measurement is invalid")
