@@ -14,6 +14,7 @@ import re
 import sys
 import time
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import Final, TypeAlias
 
@@ -27,7 +28,7 @@ from benchmarks.generated import put, put_headlines
 from benchmarks.inprocess import Figure, figures, with_compiled
 from benchmarks.waiting import Row as WaitingRow
 from benchmarks.waiting import measure_waits
-from refjs.testing.peer import ServerNotReadyError, ServerProcess, find_nats_server
+from refjs.testing.peer import RefjsServer, ServerNotReadyError, ServerProcess, find_nats_server
 
 SubParsers: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"  # noqa: SLF001 (it has no public name)
 
@@ -52,11 +53,19 @@ def add_parser(subparsers: SubParsers) -> None:
     parser.add_argument("--write", action="store_true", help=f"write the tables to {PAGE.relative_to(ROOT)}")
     parser.add_argument("--part", nargs="+", choices=_PARTS, default=_PARTS, help="only these tables")
     parser.add_argument("--only", default="", metavar="TEXT", help="only the rows whose name contains this")
+    parser.add_argument(
+        "--against",
+        type=Path,
+        metavar="CHECKOUT",
+        help="compare only the `nats bench` rows of the compiled core with those of another checkout",
+    )
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Measure, print and write what was asked for; 0 when every figure could be taken."""
     console = Console(stderr=arguments.json == Path("-"))
+    if arguments.against is not None:
+        return _compare(arguments, console)
     machine = _environment()
     found = targets(find_nats_server())
     if found[0].name != REFERENCE:
@@ -100,6 +109,26 @@ def run(arguments: argparse.Namespace) -> int:
             _waits(waiting, names),
         )
         _write(dict(zip(_PARTS, tables, strict=True)), machine)
+    return 1 if any(row.problems for row in rows) else 0
+
+
+def _compare(arguments: argparse.Namespace, console: Console) -> int:
+    """Measure the compiled cores of another checkout and of this one in turns, and print the ratios."""
+    trees = {"other": arguments.against.resolve() / COMPILED.relative_to(ROOT), "this": COMPILED}
+    problems = [
+        f"Run `make compiled` to create {each}." for each in trees.values() if not (each / ".compiled").exists()
+    ]
+    if arguments.write or arguments.json is not None:
+        problems.append("--against cannot be combined with --write or --json.")
+    if not problems and nats_bench.nats_command() is None:
+        problems.append("The `nats` command is not on PATH, and Go could not build it.")
+    if problems:
+        print(*problems, sep="\n", file=sys.stderr)
+        return 2
+    found = [Target(name, partial(RefjsServer, package_root=tree)) for name, tree in trees.items()]
+    cases = [each for each in nats_bench.CASES if arguments.only in each.name]
+    rows = _measure(found, cases, console, quick=arguments.quick)
+    print(*_rows(rows, list(trees), "other"), sep="\n")
     return 1 if any(row.problems for row in rows) else 0
 
 
@@ -158,13 +187,13 @@ def _table(rows: list[Row], names: list[str]) -> Table:
     return table
 
 
-def _cells(row: Row, names: list[str]) -> list[str]:
+def _cells(row: Row, names: list[str], reference: str = REFERENCE) -> list[str]:
     cells = []
     for name in names:
         figure = row.median(name)
         cells.append(row.problems.get(name, "-") if figure is None else _shown(figure))
-        if name != REFERENCE and REFERENCE in names:
-            ratio, ratios = row.ratio(name, REFERENCE), row.ratios(name, REFERENCE)
+        if name != reference and reference in names:
+            ratio, ratios = row.ratio(name, reference), row.ratios(name, reference)
             spread = f" ({min(ratios):.2f} to {max(ratios):.2f})" if len(ratios) > 1 else ""
             cells.append("-" if ratio is None else f"{ratio:.2f}{spread}")
     return cells
@@ -214,16 +243,16 @@ def _processor() -> str:
     return platform.machine() if named is None else named[1]
 
 
-def _rows(rows: list[Row], names: list[str]) -> list[str]:
+def _rows(rows: list[Row], names: list[str], reference: str = REFERENCE) -> list[str]:
     if not rows:
         return []
-    heads = [head for name in names for head in ([name] if name == REFERENCE else [name, "ratio"])]
-    if REFERENCE not in names:
+    heads = [head for name in names for head in ([name] if name == reference else [name, "ratio"])]
+    if reference not in names:
         heads = names
     return [
         f"| | unit | {' | '.join(heads)} |",
         f"| --- | --- |{' ---: |' * len(heads)}",
-        *(f"| {row.case.name} | {row.case.unit} | {' | '.join(_cells(row, names))} |" for row in rows),
+        *(f"| {row.case.name} | {row.case.unit} | {' | '.join(_cells(row, names, reference))} |" for row in rows),
     ]
 
 
