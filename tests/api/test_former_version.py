@@ -1,6 +1,6 @@
 """Everything that a released version documented still works: imports, arguments, fixtures, commands and flags.
 
-``tests.tools.documented`` generated one table from each release: ``version_0_1.json`` and ``version_0_2.json``.
+``tests.tools.documented`` generated one table from each release, such as ``version_0_3.json``.
 """
 
 from __future__ import annotations
@@ -25,7 +25,7 @@ from tests.tools.tidy import ROOT
 
 TABLES: Final = {
     version: json.loads((Path(__file__).parent / f"version_{version.replace('.', '_')}.json").read_bytes())
-    for version in ("0.1", "0.2")
+    for version in ("0.1", "0.2", "0.3")
 }
 PROGRAMS: Final[dict[str, str]] = {
     f"{version}/{page}": code for version, table in TABLES.items() for page, code in table["programs"].items()

@@ -31,21 +31,25 @@ LATER: Final = 60 * SECOND
 
 def reopened(home: Path) -> Ask:
     """Start servers of this version on what a sample has."""
-    disks = {path.stem: unpacked(path) for path in sorted(home.glob("*.zip"))}
-    if len(disks) == 1:
-        return lone(disks["n1"], home.name, EPOCH + LATER)
+    if not (home / "n2.zip").exists():
+        return lone(unpacked(home / "n1.zip"), home.name, EPOCH + LATER)
+    return joined(reopened_cluster(home))
+
+
+def reopened_cluster(home: Path) -> ClusterNet:
+    """Start a cluster of this version on the disks of a sample, and wait until every group has a leader."""
     net = ClusterNet(keys=keys_of(home.name))
     net.run(LATER)
-    for name, disk in disks.items():
+    for name in net.names:
         net.kill(name)
-        net.disks[name] = disk
-    for name in disks:
+        net.disks[name] = unpacked(home / f"{name}.zip")
+    for name in net.names:
         net.start(name)
     streams = json.loads((home / "told.json").read_text())
     for group in ("_meta_", *(f"/{name}-" for name in streams)):
         net.elect(group)
     net.run(2 * SECOND)
-    return joined(net)
+    return net
 
 
 @pytest.mark.parametrize("home", SAMPLES, ids=lambda home: f"{home.parent.name}-{home.name}")
@@ -65,6 +69,25 @@ def test_a_store_opens_whole(home: Path) -> None:
     assert due is not None
     assert due.payload == b"job 1"
     assert "error" not in api(ask, "STREAM.PURGE.ORDERS")
+
+
+@pytest.mark.req("STR-MDEL-001")
+def test_a_store_with_the_wrong_page_bounds_of_0_3_0_survives_a_secure_delete() -> None:
+    """Every replica keeps the other messages of the burst, which 0.3.0 destroyed, and erases the deleted one."""
+    home = Path(__file__).parent / "wrong_bounds"
+    net = reopened_cluster(home)
+    ask, messages = joined(net), json.loads((home / "told.json").read_text())["S"][1]
+    assert told(ask)["S"][1] == messages
+    assert api(ask, "STREAM.MSG.DELETE.S", {"seq": 4})["success"]
+    net.run(SECOND)
+    for name, disk in net.disks.items():
+        files = b"".join(disk.read(each) for each in disk.list(""))
+        assert [seq for seq in range(1, 7) if b"<message %d>" % seq in files] == [1, 2, 3, 5]
+        net.restart(name)
+        net.elect("/S-")
+        net.run(2 * SECOND)
+        net.crown(name, "/S-")
+        assert told(joined(net))["S"][1] == [each for each in messages if each["seq"] != 4]
 
 
 def test_there_are_samples() -> None:

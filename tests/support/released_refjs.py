@@ -14,7 +14,7 @@ from refjs.testing.cluster import free_ports
 from refjs.testing.peer import RefjsServer
 from tests.support import missing_tools
 
-COMMITS: Final = {"0.1.0": "786e1ac", "0.2.0": "a6a6966"}
+COMMITS: Final = {"0.1.0": "786e1ac", "0.2.0": "a6a6966", "0.3.0": "88b50a7"}
 _ROOT: Final = Path(__file__).parents[2]
 
 
@@ -33,7 +33,7 @@ def check_out(version: str, folder: Path) -> Path:
 class MixedCluster:
     """Three servers that start on the package in ``package_root``, and can each be restarted on another package."""
 
-    def __init__(self, folder: Path, package_root: Path, config: str = "") -> None:
+    def __init__(self, folder: Path, package_root: Path | None, config: str = "") -> None:
         self.names = ["n1", "n2", "n3"]
         ports = free_ports(2 * len(self.names))
         self._ports = dict(zip(self.names, ports[:3], strict=True))

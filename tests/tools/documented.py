@@ -12,11 +12,12 @@ import re
 import shlex
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import redirect_stderr, redirect_stdout
+from contextlib import redirect_stderr, redirect_stdout, suppress
 from importlib import import_module
 from importlib.util import find_spec
 from io import StringIO
 from pathlib import Path
+from pkgutil import resolve_name
 from textwrap import dedent
 from types import ModuleType
 from typing import Any, Final
@@ -110,11 +111,13 @@ def _named(root: Path, pattern: str, holds: Callable[[str], bool]) -> list[str]:
 
 def is_there(name: str) -> bool:
     """Tell whether a dotted name is that of a module, or of something in one."""
-    module, _, last = name.rpartition(".")
-    try:
+    with suppress(ModuleNotFoundError):
         return find_spec(name) is not None
-    except ModuleNotFoundError:
-        return hasattr(import_module(module), last)
+    try:
+        resolve_name(name)  # The name can be nested, such as that of a method.
+    except AttributeError:
+        return False
+    return True
 
 
 def table(root: Path) -> dict[str, Any]:

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import asyncio
+import base64
 import json
 import re
+import shutil
 import time
 import urllib.request
 from collections.abc import AsyncIterator, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import ExitStack, asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
 from typing import Any, Final
@@ -19,6 +21,7 @@ from nats.errors import Error
 from nats.js.errors import Error as JetStreamError
 
 from refjs.jetstream.streams.incremental import FEW
+from refjs.storage.store_format import FORMAT, MARKERS
 from refjs.testing.cluster import free_ports
 from refjs.testing.peer import RefjsServer, ServerProcess
 from refjs.types.profile import DEFAULT
@@ -26,6 +29,7 @@ from tests.stores import samples
 from tests.stores.samples import unpacked
 from tests.support.cluster_load import STREAM, TIMEOUT, Publisher, connect, create_stream, read_all, until
 from tests.support.released_refjs import MixedCluster, check_out
+from tests.support.store_files import files_with, read_files
 
 MANY: Final = FEW + 50
 """A number of messages that a server removes in several log entries."""
@@ -59,6 +63,17 @@ async def _lead(client: Client, stream: str, name: str) -> Json:
             await client.request(f"$JS.API.STREAM.LEADER.STEPDOWN.{stream}", wish, timeout=3)
         await asyncio.sleep(0.05)
     return info
+
+
+async def _publish(client: Client, subject: str, payload: bytes, seq: int) -> None:
+    """Repeat a publish until it is acknowledged. The message must get the sequence ``seq``."""
+    headers, deadline = {"Nats-Msg-Id": str(seq)}, time.monotonic() + TIMEOUT
+    while True:
+        with suppress(Error, JetStreamError):
+            assert (await client.jetstream().publish(subject, payload, timeout=3, headers=headers)).seq == seq
+            return
+        assert time.monotonic() < deadline, f"no message is stored on {subject}"
+        await asyncio.sleep(0.05)
 
 
 def _is_healthy(server: ServerProcess) -> bool:
@@ -105,14 +120,7 @@ class Bulk:
         """Store one message, which must get the next sequence."""
         self._last += 1
         self._held.append(self._last)
-        headers, deadline = {"Nats-Msg-Id": str(self._last)}, time.monotonic() + TIMEOUT
-        while True:
-            with suppress(Error, JetStreamError):
-                ack = await self._client.jetstream().publish(f"{self.name}.b", b"b", timeout=3, headers=headers)
-                assert ack.seq == self._last
-                return
-            assert time.monotonic() < deadline, f"{self.name} takes no message"
-            await asyncio.sleep(0.05)
+        await _publish(self._client, f"{self.name}.b", b"b", self._last)
 
     async def check(self, replica: str) -> None:
         """Assert that the replica on one server holds exactly the expected messages."""
@@ -120,6 +128,45 @@ class Bulk:
         state = (await _api(self._client, f"STREAM.INFO.{self.name}", {"deleted_details": True}))["state"]
         held = sorted(set(range(state["first_seq"], state["last_seq"] + 1)) - set(state.get("deleted", [])))
         assert (held, state["messages"]) == (self._held, len(self._held)), f"{self.name} on {replica}"
+
+
+class Secrets:
+    """A replicated stream from which messages are securely deleted, with the payloads that it must hold."""
+
+    name: Final = "SECRETS"
+
+    def __init__(self, client: Client, compression: str) -> None:
+        self._client = client
+        self._config = {"name": self.name, "num_replicas": 3, "compression": compression}
+        self._held: dict[int, bytes] = {}
+        self._erased: list[bytes] = []
+
+    async def create(self) -> None:
+        await _api(self._client, f"STREAM.CREATE.{self.name}", self._config)
+
+    async def churn(self, leader: str, count: int = 10) -> None:
+        """Let ``leader`` store ``count`` messages, and securely delete a new message and an old one."""
+        await _lead(self._client, self.name, leader)
+        for _ in range(count):
+            seq = len(self._held) + len(self._erased) + 1
+            self._held[seq] = b"<secret %d>" % seq
+            await _publish(self._client, self.name, self._held[seq], seq)
+        seqs = list(self._held)
+        for seq in (seqs[-2], seqs[len(seqs) // 3]):
+            await _api(self._client, f"STREAM.MSG.DELETE.{self.name}", {"seq": seq}, done_if=10043)
+            self._erased.append(self._held.pop(seq))
+
+    async def check(self, replica: str) -> None:
+        """Assert that the replica on one server can read exactly the expected messages."""
+        assert (await _lead(self._client, self.name, replica))["state"]["messages"] == len(self._held)
+        answers = await asyncio.gather(
+            *[_api(self._client, f"STREAM.MSG.GET.{self.name}", {"seq": seq}) for seq in self._held]
+        )
+        assert [base64.b64decode(each["message"]["data"]) for each in answers] == list(self._held.values())
+
+    def traces_in(self, store: Path) -> list[Path]:
+        """Return the files that still contain an erased payload."""
+        return [path for secret in self._erased for path in files_with(store, secret)]
 
 
 async def _consume(client: Client, received: set[int]) -> None:
@@ -212,6 +259,101 @@ def test_memory_streams_of_0_2_0_are_upgraded_under_load(tmp_path: Path) -> None
     """Replicated memory streams, which also keep their messages on disk, survive a rolling upgrade."""
     with MixedCluster(tmp_path, check_out("0.2.0", tmp_path / "old")) as cluster:
         asyncio.run(_replace_each(cluster, [(name, None) for name in cluster.names], "memory"))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("storage", ["file", "memory"])
+def test_a_cluster_of_0_3_0_is_upgraded_under_load(tmp_path: Path, storage: str) -> None:
+    """No message or ack is lost, and each version applies the purges, limits and snapshots of the other."""
+    with MixedCluster(tmp_path, check_out("0.3.0", tmp_path / "old")) as cluster:
+        assert not any(map(_is_migrated, cluster.servers.values()))
+        asyncio.run(_replace_each(cluster, [(name, None) for name in cluster.names], storage))
+        assert all(map(_is_migrated, cluster.servers.values()))
+
+
+def _is_migrated(server: ServerProcess) -> bool:
+    return (server.store_dir / "jetstream" / f"{MARKERS}log~{FORMAT}").exists()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("compression", ["none", "s2"])
+def test_followers_catch_up_with_secure_deletes_during_an_upgrade_from_0_3_0(tmp_path: Path, compression: str) -> None:
+    """A lagging and a wiped follower of either version catch up with a leader of the other, and lose nothing."""
+    old = check_out("0.3.0", tmp_path / "old")
+
+    async def scenario(cluster: MixedCluster) -> None:
+        async with _load(cluster) as publisher:
+            admin = await connect([server.url for server in cluster.servers.values()])
+            secrets = Secrets(admin, compression)
+            await secrets.create()
+            await secrets.churn("n3")
+
+            async def restart(follower: str, package: Path | None, leader: str, *, wipes: bool) -> None:
+                await _lead(admin, STREAM, leader)
+                await asyncio.to_thread(cluster.stop, follower)
+                if wipes:
+                    shutil.rmtree(cluster.servers[follower].store_dir)
+                await secrets.churn(leader, 10 if wipes else RETAINED + 1)
+                await publisher.more()
+                await asyncio.to_thread(cluster.start, follower, package)
+                await until(partial(_is_healthy, cluster.servers[follower]), f"{follower} is healthy")
+                # Version 0.3.0 reports healthy before it has caught up, but it cannot lead until then.
+                await _lead(admin, STREAM, follower)
+                await secrets.check(follower)
+                await secrets.churn(follower)
+
+            for upgraded in ("n1", "n2"):
+                for wipes in (False, True):
+                    await restart(upgraded, None, "n3", wipes=wipes)
+                    await restart("n3", old, upgraded, wipes=wipes)
+            await restart("n3", None, "n1", wipes=False)
+            for name, server in cluster.servers.items():
+                await secrets.check(name)
+                assert secrets.traces_in(server.store_dir) == []
+            await admin.close()
+
+    with MixedCluster(tmp_path, old) as cluster:
+        asyncio.run(scenario(cluster))
+        assert not _TROUBLE.search(cluster.log), cluster.log
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", ["alone", "cluster"])
+@pytest.mark.parametrize("origin", ["new", "migrated"])
+def test_version_0_3_0_leaves_a_store_of_the_current_format_unchanged(tmp_path: Path, origin: str, kind: str) -> None:
+    """An attempt to roll back fails at startup, and says that a later version wrote the store."""
+    old = check_out("0.3.0", tmp_path / "old")
+
+    async def write(server: ServerProcess, seq: int) -> None:
+        client = await connect([server.url])
+        await create_stream(client, replicas=3 if kind == "cluster" else 1)
+        for each in (seq, seq + 1):
+            await _publish(client, f"{STREAM}.x", b"x", each)
+        await _api(client, f"STREAM.MSG.DELETE.{STREAM}", {"seq": seq}, done_if=10043)
+        await client.close()
+
+    with ExitStack() as stack:
+        first = old if origin == "migrated" else None
+        cluster = stack.enter_context(MixedCluster(tmp_path, first)) if kind == "cluster" else None
+
+        def replaced(package: Path | None) -> ServerProcess:
+            if cluster is not None:
+                return cluster.replace("n1", package)
+            server = RefjsServer(store_dir=tmp_path / "n1", package_root=package)
+            stack.callback(server.close)
+            return server
+
+        if cluster is not None:
+            cluster.stop("n1")
+        for seq, package in ((1, first), (3, None)):
+            with replaced(package) as server:
+                asyncio.run(write(server, seq))
+        before, server = read_files(server.store_dir), replaced(old)
+        server.launch()
+        assert server.wait() == 1, server.log
+        assert "written by a later version" in server.log
+        assert "Traceback" not in server.log
+        assert read_files(server.store_dir) == before
 
 
 @pytest.mark.slow
