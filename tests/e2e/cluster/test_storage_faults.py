@@ -1,0 +1,331 @@
+"""Secure deletes, damaged files and lagging followers on real processes lose no other message."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import random
+import re
+import time
+from collections.abc import AsyncIterator, Callable, Iterable
+from contextlib import asynccontextmanager, suppress
+from functools import partial
+from pathlib import Path
+from typing import Any, Final
+
+import pytest
+from nats.aio.client import Client
+from nats.errors import Error
+
+from benchmarks.catch_up import Usage
+from refjs.storage.segment_names import NUMBER_MAX
+from refjs.testing.cluster import ClusterProcesses
+from refjs.testing.peer import RefjsServer, ServerProcess
+from tests.e2e.cluster.test_health_checks import fetch_page
+from tests.e2e.cluster.test_upgrade import _api, _is_healthy, _lead
+from tests.support.cluster_load import STREAM, TIMEOUT, connect, until
+from tests.support.store_files import corrupt, files_with, overwrite, read_files
+from tests.unit.testing.control.helpers import coroutine
+
+pytestmark = pytest.mark.slow
+
+MIB: Final = 1 << 20
+SUBJECT: Final = f"{STREAM}.x"
+_CRASH: Final = re.compile(r"Traceback|\[FTL\]")
+_needs_proc: Final = pytest.mark.skipif(not Path("/proc/self/io").exists(), reason="the measurement needs /proc")
+
+
+def payload(seq: int, size: int) -> bytes:
+    """Return a payload that a search of the files finds only for this sequence."""
+    return (b"<message %d>" % seq).ljust(size, b".")
+
+
+class Stream:
+    """A file stream on running servers, with the messages that it must hold."""
+
+    def __init__(self, client: Client, servers: dict[str, ServerProcess]) -> None:
+        self.client = client
+        self.servers = servers
+        self.expected: dict[int, bytes] = {}
+        self.last_seq = 0
+
+    async def publish(self, payloads: Iterable[bytes]) -> None:
+        """Publish in bursts. Each burst is one socket write, and only its last message asks for an ack."""
+        pending = list(payloads)
+        for start in range(0, len(pending), 512):
+            *quiet, last = burst = pending[start : start + 512]
+            for each in quiet:
+                await self.client.publish(SUBJECT, each)
+            ack = await self.client.jetstream().publish(SUBJECT, last, timeout=TIMEOUT)
+            self.expected |= dict(enumerate(burst, self.last_seq + 1))
+            self.last_seq += len(burst)
+            assert ack.seq == self.last_seq
+
+    async def fill(self, count: int, size: int) -> None:
+        """Publish ``count`` distinct messages of ``size`` bytes."""
+        await self.publish(payload(self.last_seq + 1 + number, size) for number in range(count))
+
+    async def erase(self, seq: int) -> None:
+        """Securely delete a message."""
+        await _api(self.client, f"STREAM.MSG.DELETE.{STREAM}", {"seq": seq}, done_if=10043)
+        del self.expected[seq]
+
+    async def consume(self) -> dict[int, bytes]:
+        """Return what a new consumer receives, up to the last expected message."""
+        config = {"ack_policy": "none", "inactive_threshold": 60 * 10**9, "deliver_policy": "all"}
+        name = (await _api(self.client, f"CONSUMER.CREATE.{STREAM}", {"stream_name": STREAM, "config": config}))["name"]
+        pulls = await self.client.jetstream().pull_subscribe_bind(name, STREAM)
+        received, last, deadline = dict[int, bytes](), max(self.expected), time.monotonic() + TIMEOUT
+        while last not in received:
+            assert time.monotonic() < deadline, f"the consumer stalls after {len(received)} messages"
+            with suppress(Error, TimeoutError):
+                received |= {each.metadata.sequence.stream: each.data for each in await pulls.fetch(1000, timeout=1)}
+        await pulls.unsubscribe()
+        return received
+
+    async def lead(self, name: str) -> None:
+        """Make a server the stream's leader, unless it is standalone."""
+        if len(self.servers) > 1:
+            await _lead(self.client, STREAM, name)
+
+    async def check(self, *names: str) -> None:
+        """Assert that each named replica, or else every replica, serves exactly the expected messages."""
+        for name in names or self.servers:
+            await self.lead(name)
+            received = await self.consume()
+            assert sorted(seq for seq, _ in received.items() ^ self.expected.items()) == [], name
+            assert (await _api(self.client, f"STREAM.INFO.{STREAM}"))["state"]["messages"] == len(self.expected)
+
+    async def settle(self, *names: str) -> None:
+        """Wait until each named server, or else every server, is healthy and has applied all changes."""
+        for name in names or self.servers:
+            await until(partial(self._is_current, self.servers[name]), f"{name} is current")
+
+    def _is_current(self, server: ServerProcess) -> bool:
+        assert server.running, server.log
+        return _is_healthy(server) and fetch_page(server, "jsz")[1]["messages"] == len(self.expected)
+
+    async def restart(self, meanwhile: Callable[[], object] = lambda: None) -> None:
+        """Stop all servers, and start them again."""
+        await self.client.close()
+        for server in self.servers.values():
+            server.stop()
+            assert not _CRASH.search(server.log), server.log
+        meanwhile()
+        for server in self.servers.values():
+            server.start()
+        self.client = await connect([self.servers["n1"].url])
+
+
+@asynccontextmanager
+async def running_stream(replicas: int, **config: Any) -> AsyncIterator[Stream]:  # noqa: ANN401 - JSON values
+    """Create a stream on a standalone server or on a cluster. The client is connected to the leader, ``n1``."""
+    with RefjsServer("-m", "-1") if replicas == 1 else ClusterProcesses(RefjsServer, replicas, "-m", "-1") as started:
+        servers = started.servers if isinstance(started, ClusterProcesses) else {"n1": started}
+        stream = Stream(await connect([servers["n1"].url]), servers)
+        try:
+            config |= {"name": STREAM, "subjects": [SUBJECT], "num_replicas": replicas}
+            await _api(stream.client, f"STREAM.CREATE.{STREAM}", config)
+            await stream.lead("n1")
+            yield stream
+            assert not _CRASH.search(started.log)
+        finally:
+            print(started.log)  # pytest shows it if the test fails.
+            await stream.client.close()
+
+
+def segment_files(server: ServerProcess) -> list[Path]:
+    """Return the stream's segment files, oldest first."""
+    return sorted(server.store_dir.rglob("*.seg*"))
+
+
+@pytest.mark.req("STR-MDEL-001")
+@pytest.mark.parametrize("burst", [5, 100])
+@coroutine
+async def test_a_secure_delete_after_an_empty_message_keeps_the_rest_of_a_burst(burst: int) -> None:
+    """The other messages of the same Raft entry stay readable on every replica, also after a restart."""
+    async with running_stream(3) as stream:
+        await stream.fill(burst, 20)
+        await stream.fill(1, 20)
+        await stream.erase(burst + 1)
+        await stream.publish([b""])
+        await stream.fill(1, 20)
+        await stream.erase(4)
+        await stream.check()
+        await stream.restart()
+        await stream.check()
+        for server in stream.servers.values():
+            assert files_with(server.store_dir, payload(4, 20)) == []
+
+
+@pytest.mark.parametrize("place", ["segment", "raft-log"])
+@pytest.mark.parametrize("state", ["running", "stopped"])
+@coroutine
+async def test_a_message_that_no_replica_can_read_is_logged_and_skipped(state: str, place: str) -> None:
+    """A consumer receives the other 599 messages, and the stream accepts new ones."""
+    async with running_stream(3) as stream:
+        for _ in range(600):  # A burst would share one record, and one checksum.
+            await stream.fill(1, 100)
+        if place == "segment":  # A secure delete compacts the Raft log, which then becomes a segment.
+            await stream.fill(1, 100)
+            await stream.erase(601)
+        await stream.settle()
+        victim = stream.expected.pop(250)
+
+        def damage() -> None:
+            for server in stream.servers.values():
+                damaged = corrupt(server.store_dir, victim)
+                assert {path.name == "log" for path in damaged} == {place == "raft-log"}
+
+        if state == "stopped":
+            await stream.restart(damage)
+        else:
+            damage()
+            # A server that still has the message in memory may deliver it, or save it for the other replicas.
+            assert await stream.consume() in (stream.expected, stream.expected | {250: victim})
+            logged = "".join(server.log for server in stream.servers.values())
+            await stream.restart()
+        received = await stream.consume()
+        logged = (logged if state == "running" else "") + "".join(server.log for server in stream.servers.values())
+        if state == "running" and 250 in received:
+            stream.expected[250] = victim
+        else:
+            assert re.search(r"\b250\b.* lost|lost.* 250\b", logged)
+        assert sorted(seq for seq, _ in received.items() ^ stream.expected.items()) == []
+        await stream.fill(1, 100)
+        await stream.check()
+        await stream.settle()
+
+
+@coroutine
+async def test_zeros_at_the_end_of_the_oldest_segment_lose_only_the_messages_there() -> None:
+    """The index pages in the damaged range are rebuilt from the records of the messages."""
+    async with running_stream(1) as stream:
+        await stream.fill(25_000, 128)
+        server = stream.servers["n1"]
+
+        def damage() -> None:
+            oldest, *newer = segment_files(server)
+            assert newer
+            overwrite(oldest, oldest.stat().st_size - (64 << 10), bytes(64 << 10))
+            left = b"".join(read_files(server.store_dir).values())
+            intact = {int(seq) for seq in re.findall(rb"(?=<message (\d+)>)(?:.{128})(?<=\.)", left)}
+            assert len(intact) >= 25_000 - (64 << 10) // 128
+            stream.expected = {seq: data for seq, data in stream.expected.items() if seq in intact}
+
+        await stream.restart(damage)
+        await stream.check()
+        await stream.fill(1, 128)
+        await stream.restart()
+        await stream.check()
+
+
+@pytest.mark.req("STR-MDEL-001")
+@coroutine
+async def test_a_follower_killed_while_it_erases_from_a_compressed_file_finishes_after_a_restart() -> None:
+    """No file keeps the payload, the other messages stay, and no file of the stream outlives the stream."""
+    rng = random.Random(1)
+    async with running_stream(3, compression="s2") as stream:
+        await stream.fill(12_000, 1024)
+        follower = stream.servers["n3"]
+
+        def is_only_compressed(secret: bytes) -> bool:
+            return {path.suffix for path in files_with(follower.store_dir, secret)} == {".segz"}
+
+        for turn, seq in enumerate(rng.sample(range(1, 2000), 12)):
+            secret = b"<message %d>" % seq
+            await stream.settle()
+            await until(partial(is_only_compressed, secret), "the message is compressed")
+            before, deadline = segment_files(follower), time.monotonic() + 5
+            await stream.client.publish(f"$JS.API.STREAM.MSG.DELETE.{STREAM}", json.dumps({"seq": seq}).encode(), "r")
+            await stream.client.flush()
+            await stream.client.flush()  # The client's first PING can overtake the request.
+            # The temporary file exists too briefly for a random kill to hit it, so every other kill waits for it.
+            while time.monotonic() < deadline:
+                files = segment_files(follower)
+                if any(path.suffix == ".tmp" for path in files) if turn % 2 else files != before:
+                    break
+            await asyncio.sleep(0 if turn % 2 else rng.random() / 20)
+            follower.kill()
+            assert not _CRASH.search(follower.log), follower.log
+            await stream.erase(seq)
+            follower.start()
+            await stream.settle()
+            await until(lambda text=secret: not files_with(follower.store_dir, text), "the erasure", 20)  # type: ignore[misc]
+        await stream.check("n3")
+        await _api(stream.client, f"STREAM.DELETE.{STREAM}", done_if=10059)
+        await until(lambda: not segment_files(follower), "the stream's files are removed", 20)
+
+
+@_needs_proc
+@coroutine
+async def test_a_follower_that_missed_a_secure_delete_receives_only_what_it_missed() -> None:
+    """In a stream of 150 MiB, the follower copies only a small part, and no server loads the stream into memory."""
+    async with running_stream(3) as stream:
+        await stream.fill(150 * 1024, 1024)
+        await stream.settle()
+        leader, follower = stream.servers["n1"], stream.servers["n3"]
+        follower.stop()
+        for _ in range(300):
+            await stream.fill(1, 20)
+        await stream.erase(1000)
+        of_leader = Usage(leader)
+        follower.launch()
+        of_follower = Usage(follower)
+        follower.await_ready()
+        await stream.settle()
+        # The follower also rewrites the messages in its own Raft log, whose size does not depend on the stream's.
+        assert of_follower.written() < 32 * MIB
+        assert max(of_follower.peak_memory(), of_leader.peak_memory()) < 150 * MIB
+        assert files_with(follower.store_dir, b"<message 1000>") == []
+        await stream.check("n3")
+
+
+@coroutine
+async def test_many_secure_deletes_leave_few_files() -> None:
+    """Small segments are merged, so a stream of 48 kB does not keep a file for each secure delete."""
+    async with running_stream(3) as stream:
+        for _ in range(200):
+            await stream.fill(1, 200)
+            await stream.fill(1, 200)
+            await stream.erase(stream.last_seq)
+        await stream.settle()
+        for server in stream.servers.values():
+            sizes = [len(data) for path, data in read_files(server.store_dir).items() if STREAM in str(path)]
+            assert len(sizes) <= 25
+            assert sum(sizes) < MIB // 2
+        await stream.restart()
+        await stream.check()
+
+
+@pytest.mark.parametrize("replicas", [1, 3])
+@coroutine
+async def test_a_stream_keeps_working_after_its_segment_number_passes_2_to_the_24(replicas: int) -> None:
+    """Old and new messages stay readable, although the wrapped numbers reach those of the old segments."""
+    async with running_stream(replicas) as stream:
+
+        async def roll_segments(count: int) -> None:
+            for _ in range(count):
+                await stream.fill(100, 1024)
+                await stream.erase(stream.last_seq - 1)
+
+        def skip_ahead() -> None:
+            # This is the file that a crash leaves just after a segment is created. Numbering continues from it.
+            for server in stream.servers.values():
+                segment_files(server)[-1].with_name(f"{NUMBER_MAX - 4}.seg").touch()
+
+        await roll_segments(3)
+        await stream.settle()
+        await stream.restart(skip_ahead)
+        await stream.lead("n1")
+        await stream.settle()
+        await roll_segments(12)
+        await stream.settle()
+        for server in stream.servers.values():
+            assert int(segment_files(server)[-1].stem) > NUMBER_MAX + 1
+        await stream.check()
+        await stream.restart()
+        await stream.check()
+        await stream.erase(1)
+        await roll_segments(2)
+        await stream.check()
