@@ -80,6 +80,7 @@ class Stream:
             assert time.monotonic() < deadline, f"the consumer stalls after {len(received)} messages"
             with suppress(Error, TimeoutError):
                 received |= {each.metadata.sequence.stream: each.data for each in await pulls.fetch(1000, timeout=1)}
+                deadline = time.monotonic() + TIMEOUT
         await pulls.unsubscribe()
         return received
 
