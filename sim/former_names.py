@@ -77,6 +77,13 @@ def current_name(scenario: str) -> str:
     return RENAMED_SCENARIOS.get(scenario, scenario)
 
 
+class _TimelineModule(ModuleType):
+    """Importing the former module ``sim.timeline`` hides the function of that name, so the module must be callable."""
+
+    def __call__(self, *args: object, **kwargs: object) -> object:
+        return import_module("sim.app.timeline").timeline(*args, **kwargs)
+
+
 class _Loader(InspectLoader):
     """Loads a moved module from its current location."""
 
@@ -94,6 +101,8 @@ class _Loader(InspectLoader):
     def exec_module(self, module: ModuleType) -> None:
         """Restore the module's original ``__spec__``. The module's code already ran when it was imported."""
         module.__spec__ = self._spec
+        if self._home is MOVED["sim.timeline"]:
+            module.__class__ = _TimelineModule
 
     def get_source(self, fullname: str) -> str | None:
         return None
