@@ -13,6 +13,7 @@ from typing import Final
 from refjs.cluster.group import Group
 from refjs.cluster.logs import ClusterLogs
 from refjs.cluster.messages import ReplicaNote
+from refjs.cluster.recovery.damaged_logs import read_surviving_bodies
 from refjs.cluster.recovery.message_repair import read_body
 from refjs.cluster.replica_health import ReplicaHealth
 from refjs.cluster.replica_work import IN_PARTS, Download, Topic
@@ -24,7 +25,7 @@ from refjs.storage.body_store import LostBodyError
 from refjs.storage.codec import CorruptData, Reader, Writer
 from refjs.stream.store import MessageStore
 from refjs.types.log_line import Level
-from refjs.types.units import SECOND, Nanos
+from refjs.types.units import SECOND, Nanos, Seq
 
 _PATIENCE_MIN: Final[Nanos] = SECOND
 _PATIENCE_MAX: Final[Nanos] = 8 * SECOND
@@ -145,6 +146,16 @@ def _request(offer: InstallSnapshot, download: Download) -> bytes:
     return writer.done()
 
 
+def _find_own_body(
+    logs: ClusterLogs, group: Group, host: StreamHost, survivors: dict[Seq, bytes], seq: Seq
+) -> bytes | None:
+    """Return the follower's copy of a body that the leader cannot read. ``survivors`` is a cache for one part."""
+    body = read_body(logs, group, host, seq)
+    if body is None and not survivors and not host.replica.stream.derives_bodies():
+        survivors.update({0: b""} | read_surviving_bodies(group))
+    return survivors.get(seq) if body is None else body
+
+
 def take_part(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNote) -> None:
     """Store a part from the leader, and install the snapshot after its last part."""
     offer, download, reader = group.work.offer, group.work.download, Reader(note.body)
@@ -155,7 +166,7 @@ def take_part(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNo
     builder, bodies = download.builder, group.bodies
     download.ask_at, download.patience = 0, _PATIENCE_MIN
     try:
-        builder.take_part(reader.rest(), partial(read_body, logs, group, host))
+        builder.take_part(reader.rest(), partial(_find_own_body, logs, group, host, {}))
         bodies.limit_segment()
         if not builder.is_complete:
             return

@@ -41,7 +41,7 @@ def condemn(bodies: StreamBodies, message: StoredMessage) -> bool:
 def erase_strays(store: MessageStore, bodies: StreamBodies) -> None:
     """Overwrite the stray records in all completed segments, and fsync.
 
-    After a checkpoint for this erasure, also delete the unused segments. An older checkpoint could still need them.
+    The newest checkpoint must be durable. If it was written for this erasure, the unused segments are deleted too.
     """
     segments, is_checkpointed = bodies.segments, bodies.segments.usage.is_erasing
     for number, first, last in segments.usage.strays():
@@ -53,6 +53,8 @@ def erase_strays(store: MessageStore, bodies: StreamBodies) -> None:
             segments.usage.forget_strays(number)
     if is_checkpointed:
         segments.remove_unused()
+    else:  # A segment that only waits for its deletion has no stray ranges any more, but can still hold a copy.
+        segments.clean()
     segments.disk.sync_now()
     segments.usage.is_erasing = False
 

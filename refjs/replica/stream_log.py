@@ -320,7 +320,8 @@ class StreamLog(Log[GroupEntry]):
         entries, self._flushed_to = self._segments.next_index - self._flushed_to, self._segments.next_index
         # Allow a larger segment during compaction, so that the moved messages do not end up in another mostly unused
         # segment.
-        size_max = self._size_max() * (2 if self._states_due else 1)
+        is_moving = self._states_due > 0 or self._flushed_to == self._checkpoint_index
+        size_max = self._size_max() * (2 if is_moving else 1)
         if self._sparse:
             self._empty(min(max(entries, _MOVED_MIN), _MOVED_MAX))
         self.write()

@@ -117,7 +117,7 @@ class _Page:
         chains, ends = _chains_in(self.rows, 0), _location_ends_in(self.rows)
         self.absent = int("".join(["0" if chain else "1" for chain in reversed(chains)]), 2)
         self.lowest = self.highest = 0
-        for end in {end for chain, end in zip(chains, ends, strict=True) if chain}:
+        for end in sorted({end for chain, end in zip(chains, ends, strict=True) if chain}):
             self.include(end >> (SEGMENT_SHIFT - 32))
 
 

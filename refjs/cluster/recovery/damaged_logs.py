@@ -23,10 +23,12 @@ from refjs.raft.durable_state import UNTIL_CAUGHT_UP, Survivors
 from refjs.raft.encoding import decode_entry, decode_members, encode_entry
 from refjs.raft.messages import Entry, EntryKind, Members, Snapshot
 from refjs.replica.damaged_state import format_ranges
+from refjs.replica.entries import GroupCodec, PublishBatch, Publishes
 from refjs.replica.sequence_journal import Applied
 from refjs.storage.codec import Reader, Writer
+from refjs.stream.entries import Publish
 from refjs.types.log_line import Level
-from refjs.types.units import ServerId
+from refjs.types.units import Seq, ServerId
 
 _ASKED_MAX: Final = 64
 """The number of entries that one round asks for."""
@@ -44,6 +46,19 @@ def survivors_of(group: Group) -> Survivors:
     if (last is not None and last.term != log.last_term) or any(each.term < log.last_term for each in later.values()):
         return Survivors({}, 0, is_end_intact=False)
     return replace(found, entries=later)
+
+
+def read_surviving_bodies(group: Group) -> dict[Seq, bytes]:
+    """Return the published bodies of the messages that a fenced replica had stored after the damage in its log."""
+    entries, bodies = survivors_of(group).entries, dict[Seq, bytes]()
+    for index, fact in group.bodies.read_journal().items() if entries else ():
+        if index in entries and entries[index].term == fact.term and fact.after > fact.before:
+            entry = GroupCodec().decode(entries[index].data)
+            messages = entry.messages if isinstance(entry, (Publishes, PublishBatch)) else []
+            messages = [entry] if isinstance(entry, Publish) else messages
+            if len(messages) == fact.after - fact.before:  # Otherwise, it is not known which ones were refused.
+                bodies |= {seq: each.body for seq, each in enumerate(messages, fact.before + 1)}
+    return bodies
 
 
 def members_after(group: Group, entries: dict[int, Entry], last: int) -> Members:

@@ -37,9 +37,10 @@ class Standalone:
 class Servers(ClusterNet):
     """A standalone server if ``size`` is 1, and otherwise a cluster."""
 
-    def __init__(
-        self, size: int, seed: int, keys: Keyring, *, sync_always: bool, capacity: int, **options: Any
-    ) -> None:  # noqa: ANN401 - those of ClusterNet
+    def __init__(self, size: int, seed: int, keys: Keyring, options: dict[str, Any]) -> None:
+        """``options`` has ``sync_always``, the ``capacity`` of each disk, and the arguments of ``ClusterNet``."""
+        options = dict(options)
+        sync_always, capacity = options.pop("sync_always"), options.pop("capacity")
         self.is_cluster = size > 1
         self.sync_always = sync_always
         self.drives = {f"n{number}": SimDisk(World(seed), Rng(seed + number)) for number in range(1, size + 1)}

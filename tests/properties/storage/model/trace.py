@@ -82,7 +82,7 @@ class Trace:
         options = {"compact_entries": rng.choice([3, 20, 10_000]), "retain_entries": rng.choice([0, 256])}
         always, incremental = rng.random() < 0.5, rng.random() < 0.5
         options |= {"in_parts": incremental, "capacity": _CAPACITY if "full_disk" in features else -1}
-        self.servers = Servers(size, rng.getrandbits(32), keys, sync_always=always, **options)
+        self.servers = Servers(size, rng.getrandbits(32), keys, options | {"sync_always": always})
         self.model = Contents()
         if "limits" in features:
             self.model.max_msgs, self.model.max_msgs_per_subject = rng.choice([(40, -1), (-1, 6), (60, 20)])
@@ -93,6 +93,8 @@ class Trace:
         """Every message that has been stored, including the removed ones."""
         self._unproven: set[int] = set()
         """The messages that precede damage. Only the next record shows that a publish with headers was not refused."""
+        self._hit: set[int] = set()
+        """The messages whose records were damaged. An empty one survives for as long as its index page does."""
         self._count = 0
         self._client: Client | None = None
 
@@ -402,7 +404,9 @@ class Trace:
             places = self.rng.choice(pages)
             records = judge.places_of(self.servers, name)
             hit = {seq for seq, each in records.items() if any(a.overlaps(b) for a in each for b in places)}
-            hit |= {seq for seq, each in self.model.messages.items() if each.headers and seq in self._unproven}
+            hit |= self._hit | {
+                seq for seq, each in self.model.messages.items() if each.headers and seq in self._unproven
+            }
             self._note(places)
             self.servers.kill(name)
             for place in places:
@@ -412,6 +416,9 @@ class Trace:
     def _prepare_damage(self) -> None:
         self._check_all()
         self.servers.run(3 * SECOND)
+        if not self.servers.is_cluster:  # A moved message depends on its old record until the next checkpoint.
+            self.servers.kill("n1")
+            self.servers.start("n1")
 
     def _damage(self, ranges: dict[str, Place]) -> None:
         """Damage files, and check that a message is lost only if its record was hit on every replica."""
@@ -421,6 +428,7 @@ class Trace:
             damaged, places = ranges.get(name, Place("", 0, 0)), judge.places_of(servers, name)
             hit &= {seq for seq, each in places.items() if any(map(damaged.overlaps, each))}
             self._unproven.add(judge.last_before(places, damaged))
+        self._hit |= hit
         # A running server reads its newest entries from memory, and finds their damage only at its next start.
         is_running = self.replicas > 1 and self.rng.random() < 0.3
         self._note("while running" * is_running)
