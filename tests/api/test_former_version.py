@@ -113,7 +113,9 @@ def test_attributes(tmp_path: Path) -> None:
     environment = {"PYTHONPATH": str(ROOT), "MYPYPATH": str(ROOT), "HOME": str(tmp_path)}
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
     assert "checked" in done.stdout, done.stdout + done.stderr
-    assert [line for line in done.stdout.splitlines() if re.search(r"\[(attr-defined|call-arg|import)", line)] == []
+    errors = [line for line in done.stdout.splitlines() if re.search(r"\[(attr-defined|call-arg|import)", line)]
+    # A notebook of 0.3.0 passes an argument that matplotlib declares only in a subclass of ``Locator``.
+    assert [line for line in errors if '"set_params" of "Locator"' not in line] == []
 
 
 @pytest.mark.parametrize("name", listed("modules"))
