@@ -23,6 +23,7 @@ from refjs.cluster.messages import (
     ReplicaNote,
     ServerStatus,
 )
+from refjs.cluster.replica_work import Topic
 from refjs.engine.events import DeadlineReached, DiskSynced, Received
 from refjs.engine.router import RouteTo
 from refjs.raft.messages import (
@@ -86,6 +87,8 @@ def of_peer(message: PeerMessage) -> Frame:
         case GroupMessage():
             frame = of_raft(message.message)
             return Frame(frame.kind, f"{message.group}: {frame.text}")
+        case ReplicaNote(topic=Topic.PART):
+            return Frame("snapshot", f"{message.group}: part of a snapshot, {len(message.body)} bytes")
         case RouteTo():
             sent = message.message
             return Frame("routed", _readable(b"%b reply %b: %b" % (sent.subject, sent.reply, sent.body)))

@@ -15,10 +15,10 @@ from sim.scenarios.scenario import run
 from tests.sim.test_raft_group import failed
 
 BACK_MS: Final = 40_000
-TROUBLE_MS: Final = BACK_MS + 8_000
-PARTS: Final = 24
-"""Of which the snapshot consists: a megabyte and a half."""
-WINDOW: Final = 4
+TROUBLE_MS: Final = BACK_MS + 4_000
+PARTS: Final = 6
+"""The number of parts with messages in the snapshot, which has a megabyte and a half."""
+WINDOW: Final = 1
 
 
 @pytest.mark.req("CLU-REC-001")
@@ -37,6 +37,7 @@ def test_a_snapshot_arrives_whatever_happens_on_the_way(trouble: Fault) -> None:
     assert failed(outcome) == []
     assert outcome.history.capture is not None
     parts = [each for each in outcome.history.capture.messages if each.frame.kind == "snapshot" and each.arrivals]
+    parts = [each for each in parts if int(each.frame.text.split()[-2]) > 100_000]
     before = [part for part in parts if part.sent < TROUBLE_MS * MILLISECOND]
     assert 0 < len(before) < PARTS <= len(parts) <= PARTS + len(before) + WINDOW
     assert {part.target for part in parts} == {"n3"}
