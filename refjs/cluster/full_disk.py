@@ -6,6 +6,7 @@ from functools import partial
 from typing import Final
 
 from refjs.cluster.group import Group
+from refjs.cluster.group_bodies import GroupBodies
 from refjs.cluster.logs import ClusterLogs
 from refjs.cluster.placement import DISK_FULL
 from refjs.cluster.replica_health import ReplicaHealth
@@ -20,14 +21,8 @@ _CHECKPOINTS: Final = 4
 """Even on a small disk, a log grows to this multiple of its checkpoint, which keeps checkpoint costs low."""
 
 
-def watch_space(disk: HeadroomDisk, group: Group, jetstream: JetStream) -> bool:
+def watch_space(disk: HeadroomDisk, group: Group, bodies: GroupBodies, jetstream: JetStream) -> bool:
     """Give a replica a ``Reclaimer`` for as long as it needs one, and return whether it has one."""
-    bodies = group.body_store
-    if bodies is None:
-        return False
-    disk.note_checkpoint(bodies.checkpoint_size)
-    if not disk.is_low and bodies.reclaimer is None:
-        return False
     host = jetstream.host_of(group.name)
     if host is None or (bodies.reclaimer is not None and bodies.reclaimer.is_done(host.replica)):
         bodies.reclaimer = None
@@ -41,10 +36,10 @@ def may_compact(disk: HeadroomDisk, group: Group) -> bool:
     return not disk.is_full or (group.body_store is not None and group.body_store.is_unused)
 
 
-def outgrows_disk(disk: HeadroomDisk, group: Group) -> bool:
-    """Return whether a stream's log must be compacted early, because a small disk could not copy a larger file."""
-    size, bodies = group.raft.state.store.entries_size, group.body_store
-    if size < disk.file_max or bodies is None or disk.is_full:
+def can_compact_early(disk: HeadroomDisk, group: Group, size: int) -> bool:
+    """Return whether a stream's log of ``size`` bytes, which is at least ``disk.file_max``, can be compacted early."""
+    bodies = group.body_store
+    if bodies is None or disk.is_full:
         return False
     return size >= _CHECKPOINTS * bodies.checkpoint_size and group.entries() > 0 and _can_copy_tail(disk, group)
 

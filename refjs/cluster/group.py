@@ -303,6 +303,7 @@ class GroupLog(Log[E], Generic[E]):
         self._own: dict[int, tuple[bytes, E]] = {}
         """The entries that this server proposed, cached by index so that they need not be decoded."""
         self._journal = None if group.body_store is None else group.body_store.journal
+        self.has_journal = self._journal is not None
         self._terms: list[tuple[int, int]] = []
         """The first index and the term of each run of entries that is being applied, last run first."""
 
@@ -341,7 +342,7 @@ class GroupLog(Log[E], Generic[E]):
         while len(terms) > 1 and terms[-2][0] <= index:
             terms.pop()
         if self._journal is not None:
-            self._journal.note(index, terms[-1][1], before, after)
+            self._journal.pending.append((index, terms[-1][1], before, after))
 
     def limits_rows(self) -> bool:
         return True

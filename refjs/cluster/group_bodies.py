@@ -30,6 +30,7 @@ from refjs.storage.cipher import Cipher, Keyring
 from refjs.storage.codec import Reader, Writer
 from refjs.storage.disk import Disk, DiskError
 from refjs.storage.encrypted_log import EncryptedFile
+from refjs.storage.headroom import HeadroomDisk
 from refjs.storage.log_segments import ENTRY_MAX, entry_location, offset_in_file
 from refjs.storage.segments import Segments
 from refjs.storage.write_ahead_log import Wal
@@ -243,6 +244,8 @@ class GroupBodies(BodyStore):
         self.is_unused = False
         state = _INDEX_MARK + writer.done()
         self.checkpoint_size = len(state)
+        if isinstance(self._disk, HeadroomDisk):
+            self._disk.note_checkpoint(len(state))
         if self._log is not None:
             self._former_checkpoint = self._log.checkpoint_file
             self._log.checkpoint_as = f"{self._checkpoints}{number}" if len(state) >= _APART_MIN else ""

@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import final
 
 from refjs.cluster import snapshot_download
-from refjs.cluster.full_disk import may_compact, outgrows_disk, reclaim_space, watch_space
+from refjs.cluster.full_disk import can_compact_early, may_compact, reclaim_space, watch_space
 from refjs.cluster.group import Group
 from refjs.cluster.group_bodies import GroupBodies
 from refjs.cluster.logs import META, ClusterLogs
@@ -61,7 +61,9 @@ class GroupCompaction:
             self._follow_with_bodies(group, group.body_store, jetstream)
         if group.dropped or group.raft.halted:
             return
-        is_low = watch_space(self._logs.disk, group, jetstream)
+        disk, bodies, is_low = self._logs.disk, group.body_store, False
+        if bodies is not None and (disk.is_low or bodies.reclaimer is not None):
+            is_low = watch_space(disk, group, bodies, jetstream)
         if group.erased and group.state_health is not ReplicaHealth.BROKEN:
             self._erase(group, jetstream)
         if group.work.is_due:
@@ -78,7 +80,8 @@ class GroupCompaction:
             self._offer(group, jetstream)
         if group.is_long(self._entries_max) and may_compact(disk, group):
             self._shorten(group, jetstream)
-        elif outgrows_disk(disk, group):
+        elif (size := group.raft.state.store.entries_size) >= disk.file_max and can_compact_early(disk, group, size):
+            # A small disk could not copy a larger file.
             self._compact(group, jetstream, jetstream.size_of(group.name))
         if is_low:
             reclaim_space(disk, group, jetstream)

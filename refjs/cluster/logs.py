@@ -115,7 +115,8 @@ class ClusterLogs(Logs):
         """The last index of the meta log that was on disk when this server started."""
         self._unapplied: list[Entry] = []
         """The meta log entries that were on disk at startup and have not yet been replaced by a snapshot."""
-        self._disk = self.disk = with_headroom(disk)
+        self.disk = with_headroom(disk)
+        self._disk = self.disk.for_writes
         self._rng = rng
         self.now = now
         self.groups: dict[str, Group] = {}

@@ -81,7 +81,7 @@ from refjs.engine.process_info import ProcessInfo
 from refjs.engine.router import RouteTo
 from refjs.jetstream.api.metadata_requests import MetadataRequests
 from refjs.jetstream.streams.leader_advisories import publish_metadata_leader
-from refjs.raft.messages import AppendEntries
+from refjs.raft.messages import AppendEntries, InstallSnapshot
 from refjs.storage.cipher import Keyring, NoKeys
 from refjs.storage.disk import Disk, DiskError
 from refjs.types.config import Placement, StorageKind
@@ -331,7 +331,11 @@ class Node:
     def _receive_raft(self, received: GroupMessage, now: Nanos) -> None:
         """Deliver as much of a Raft message as the server has room for, and record the leader's commit index."""
         limits = self._storage_limits
-        admitted = limits.admit(received) if limits is not None and limits.applies_to(received) else received
+        admitted: GroupMessage | None = received
+        if limits is not None:
+            is_snapshot = isinstance(received.message, InstallSnapshot) and limits.quota.disk.is_measured
+            if is_snapshot or limits.quota.bounds_bytes or limits.quota.disk.is_low or limits.backlogs:
+                admitted = limits.admit(received)
         if admitted is None:
             return
         self._logs.hear(admitted)

@@ -69,13 +69,8 @@ class StorageLimits:
         self._logs = logs
         self._jetstream = jetstream
         self.quota: ServerQuota = jetstream.server_quota
-        self._backlogs: dict[str, _Backlog] = {}
-
-    def applies_to(self, received: GroupMessage) -> bool:
-        """Return whether a message must pass ``admit``. Most messages need not."""
-        disk = self.quota.disk
-        is_snapshot = isinstance(received.message, InstallSnapshot)
-        return self.quota.bounds_bytes or disk.is_low or len(self._backlogs) > 0 or (is_snapshot and disk.is_measured)
+        self.backlogs: dict[str, _Backlog] = {}
+        """The streams that are behind. Without any, only snapshots must pass ``admit`` while there is space."""
 
     def admit(self, received: GroupMessage) -> GroupMessage | None:
         """Return the part of a Raft message that the server has room for, or None to ignore the message."""
@@ -132,7 +127,7 @@ class StorageLimits:
         size = sum([len(entry.data) for entry in entries])
         is_limited = self.quota.limit(storage) >= 0
         if is_limited and self.quota.is_exhausted(storage, size) and not self._has_room(storage, 0):
-            backlog = self._backlogs.get(group.name)
+            backlog = self.backlogs.get(group.name)
             entries = entries[: _count_admitted(group, entries, 0 if backlog is None else backlog.admitted, 0)]
         if self.quota.disk.is_low and size > (room := self._measure_disk_room()):
             entries = entries[: _count_admitted(group, entries, 0, room)]
@@ -188,20 +183,20 @@ class StorageLimits:
 
     def look_after(self) -> None:
         """Ask again for the size of each stream that is behind, and forget the streams that have caught up."""
-        for name, backlog in list(self._backlogs.items()):
+        for name, backlog in list(self.backlogs.items()):
             group = self._logs.groups.get(name)
             if group is not None and group.raft.role is Role.LEADER:
                 group.lacks_space = False
             if group is None or (not group.lacks_space and group.catch_up.is_current(self._logs.now)):
-                del self._backlogs[name]
+                del self.backlogs[name]
             else:
                 self._ask_size(name, backlog)
 
     def _track_backlog(self, group: Group, storage: StorageKind) -> _Backlog:
         """Return the backlog of ``group``. If it has none yet, create one and ask the leader for the stream's size."""
-        backlog = self._backlogs.get(group.name)
+        backlog = self.backlogs.get(group.name)
         if backlog is None:
-            backlog = self._backlogs[group.name] = _Backlog(storage)
+            backlog = self.backlogs[group.name] = _Backlog(storage)
             backlog.fits_disk = not self.quota.disk.is_low
             self._ask_size(group.name, backlog)
         return backlog
@@ -220,9 +215,9 @@ class StorageLimits:
 
         # A leader that needs this follower for its first commit cannot reply, so an unknown size must not block it.
         backlog.size = max([read_usage(reply).size for reply in replies.values()], default=0)
-        others = [each for each, known in self._backlogs.items() if known.fits and known.storage is backlog.storage]
+        others = [each for each, known in self.backlogs.items() if known.fits and known.storage is backlog.storage]
         growth = self._growth(name, backlog)
-        promised = sum([max(0, self._growth(each, self._backlogs[each])) for each in others if each != name])
+        promised = sum([max(0, self._growth(each, self.backlogs[each])) for each in others if each != name])
         if replies:
             backlog.fits = growth <= 0 or self._has_room(backlog.storage, growth + promised)
             backlog.admitted = commit if backlog.fits else 0

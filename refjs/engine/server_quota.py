@@ -96,6 +96,9 @@ class ServerQuota:
         ``is_placing`` is False in a cluster, where free space is checked when servers are chosen for a stream.
         """
         self.bounds = bounds
+        self.bounds_bytes = False
+        """Whether a memory or storage limit is configured, which must be checked before each message is stored."""
+        self.set_bounds(bounds)
         self.disk = disk
         self._is_placing = is_placing
         self._members: list[Member] = []
@@ -120,10 +123,10 @@ class ServerQuota:
         """Add a stream's ``max_bytes`` to the reserved bytes. A negative ``size`` releases a reservation."""
         self._reserved[storage] += size
 
-    @property
-    def bounds_bytes(self) -> bool:
-        """Whether a memory or storage limit is configured, which must be checked before each message is stored."""
-        return self.bounds.max_memory > NO_LIMIT or self.bounds.max_storage > NO_LIMIT
+    def set_bounds(self, bounds: JetStreamBounds) -> None:
+        """Apply the server's configured limits."""
+        self.bounds = bounds
+        self.bounds_bytes = bounds.max_memory > NO_LIMIT or bounds.max_storage > NO_LIMIT
 
     def check_reserved(self, config: StreamConfig, before: StreamConfig | None) -> ApiError | None:
         """Return an error if the server does not have enough space left to reserve a stream's ``max_bytes``.

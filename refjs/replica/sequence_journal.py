@@ -39,36 +39,21 @@ class SequenceJournal:
     def __init__(self, disk: Disk, directory: str) -> None:
         self._disk = disk
         self._directory = directory
-        self._runs: list[int] = []
-        self._next = 0
-        """The index that would extend the last run."""
-        self._term = 0
-        self._step = 0
-
-    def note(self, index: int, term: int, before: Seq, after: Seq) -> None:
-        """Record that the entry ``index`` has been applied."""
-        step = after - before
-        if index == self._next and step == self._step and term == self._term:
-            self._runs[1 - _FIELDS] += 1
-        elif step >= 0:
-            self._runs += [index, 1, term, before, step]
-            self._term, self._step = term, step
-        else:
-            return
-        self._next = index + 1
+        self.pending: list[tuple[int, int, Seq, Seq]] = []
+        """The index and the ``Applied`` fields of each entry that was applied since the last ``flush``."""
 
     def flush(self, first_index: int) -> None:
         """Append the new facts to the journal of the log file that starts at ``first_index``."""
-        if self._runs:
+        if self.pending:
             name, writer = f"{self._directory}/{first_index}", Writer()
-            writer.u64s(self._runs)
+            writer.u64s(_runs_of(self.pending))
             self.discard()
             with suppress(DiskError):  # The journal is optional, and a write to the log reports a failed disk.
                 self._disk.append(name, pack(salt_of(name), zlib.compress(writer.done(), 1)))
 
     def discard(self) -> None:
         """Forget the facts that have not been written."""
-        self._runs, self._next = [], 0
+        self.pending = []
 
     def read(self, first_index: int) -> dict[int, Applied]:
         """Return the readable facts about the log file that starts at ``first_index``, by entry index."""
@@ -100,3 +85,19 @@ class SequenceJournal:
         for first_index in self.first_indexes():
             if not is_needed(first_index):
                 self._disk.remove(f"{self._directory}/{first_index}")
+
+
+def _runs_of(facts: list[tuple[int, int, Seq, Seq]]) -> list[int]:
+    """Combine consecutive entries that have the same term and add the same number of sequences."""
+    runs: list[int] = []
+    next_index = run_term = run_step = 0
+    for index, term, before, after in facts:
+        if index == next_index and term == run_term and after - before == run_step:
+            runs[1 - _FIELDS] += 1
+        elif after >= before:
+            run_term, run_step = term, after - before
+            runs += [index, 1, term, before, run_step]
+        else:
+            continue
+        next_index = index + 1
+    return runs

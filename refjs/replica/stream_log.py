@@ -89,7 +89,7 @@ class StreamLog(Log[GroupEntry]):
         """Whether the stream had no data on disk when the log was opened."""
         self._headroom = with_headroom(disk)
         self._reclaimer: Reclaimer | None = None
-        self._segments = Segments(disk, directory, cipher)
+        self._segments = Segments(self._headroom.for_writes, directory, cipher)
         self.body_store = StreamBodies(self._segments)
         self._codec = GroupCodec()
         self._committed: list[tuple[int, GroupEntry]] = []

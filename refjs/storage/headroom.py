@@ -95,6 +95,11 @@ class HeadroomDisk:
             self.alarms, self._alarm_below = self.alarms + 1, self.room // 2
 
     @property
+    def for_writes(self) -> Disk:
+        """The disk that logs write to. Writes need no tracking if the disk cannot report its free space."""
+        return self if self.is_measured else self._disk
+
+    @property
     def room(self) -> int:
         """The bytes that writes other than new messages can use, including the reserve."""
         return max(0, self.free + max(self._reserve, 0) - _BLOCKS)

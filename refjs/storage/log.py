@@ -37,6 +37,8 @@ class Log(ABC, Generic[E]):
 
     fault: str = ""
     """The reason why the log could not be opened, or an empty string if the log is open."""
+    has_journal: bool = False
+    """Whether ``note_applied`` must be called for each entry."""
     hidden: bool = False
     """Whether the log failed to open because its files are inaccessible.
 

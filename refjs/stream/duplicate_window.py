@@ -20,16 +20,6 @@ _CONCEALED: Final = b"\r\n"
 """The prefix of a hashed message ID. A header value cannot contain it."""
 
 
-def concealed(msg_id: bytes) -> bytes:
-    """Return the hash that stands for the ID of an erased message."""
-    return _CONCEALED + digest(msg_id)
-
-
-def is_concealed(msg_id: bytes) -> bool:
-    """Return whether ``msg_id`` is a result of ``concealed``."""
-    return msg_id.startswith(_CONCEALED)
-
-
 @final
 class DuplicateWindow:
     """The message IDs that were stored less than ``window`` nanoseconds ago."""
@@ -53,8 +43,8 @@ class DuplicateWindow:
         Looking up a message ID does not modify the duplicate window.
         """
         timestamp, seq = self._known.get(msg_id, _NEVER)
-        if now - timestamp >= self.window and self._concealed_at and now - self._concealed_at < self.window:
-            timestamp, seq = self._known.get(concealed(msg_id), _NEVER)
+        if self._concealed_at and now - self._concealed_at < self.window:
+            timestamp, seq = max((timestamp, seq), self._known.get(concealed(msg_id), _NEVER))
         return seq if now - timestamp < self.window else 0
 
     def conceal(self, seq: Seq) -> bytes:
@@ -131,3 +121,13 @@ class DuplicateWindow:
         assert len(self.ages) == len(self._known)
         timestamps = [self._known[msg_id][0] for msg_id in self.ages]
         assert timestamps == sorted(timestamps) or not self._is_ordered
+
+
+def concealed(msg_id: bytes) -> bytes:
+    """Return the hash that stands for the ID of an erased message."""
+    return _CONCEALED + digest(msg_id)
+
+
+def is_concealed(msg_id: bytes) -> bool:
+    """Return whether ``msg_id`` is a result of ``concealed``."""
+    return msg_id.startswith(_CONCEALED)

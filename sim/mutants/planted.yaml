@@ -39,7 +39,7 @@
 - name: a snapshot refers to bodies that were not fsynced
   story: A replica writes its index snapshot without an fsync of the message bodies.
   module: refjs.cluster.group_bodies
-  function: GroupBodies.save
+  function: GroupBodies._save
   sound: self._disk.sync_now()
   faulty: pass
 - name: only the last stream of a turn decides the fsync

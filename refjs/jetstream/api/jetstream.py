@@ -128,7 +128,7 @@ class JetStream(AccountWatcher):
 
     def bound(self, bounds: JetStreamBounds) -> None:
         """Apply new server-wide JetStream limits, which all accounts share (CFG-RLD-002)."""
-        self._quota.bounds = bounds
+        self._quota.set_bounds(bounds)
         for streams in self.streams.values():
             streams.quota.refresh()
 

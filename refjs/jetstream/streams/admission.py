@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Final
+
 from refjs.account.account import Account
 from refjs.engine import message_trace
 from refjs.engine.engine import Engine
@@ -10,9 +12,14 @@ from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.jetstream.account_quota import AccountQuota
 from refjs.jetstream.disk_space import has_disk_space
+from refjs.stream.entries import Publish
+from refjs.stream.store import stored_size
 from refjs.types.config import StorageKind, StreamConfig
 from refjs.types.log_line import Level
 from refjs.wire import headers
+
+_FILE_RECORD_MAX: Final = 32 << 20
+"""The maximum size of a message in file storage, measured the same way as for stream limits (STR-PUB-007)."""
 
 
 def as_stored(block: bytes, *, is_traced: bool = False) -> bytes:
@@ -52,3 +59,15 @@ def log_server_limit(engine: Engine, storage: StorageKind) -> None:
 
 def _name_of(storage: StorageKind) -> str:
     return "memory" if storage is StorageKind.MEMORY else "file"
+
+
+def size_error(storage: StorageKind, message: Publish) -> ApiError | None:
+    """Return an error if a message is too large for file storage.
+
+    The leader checks the size before proposing a message. Replicas cannot check the size when they apply an entry,
+    because logs from older refjs versions can contain oversized messages.
+    """
+    if storage is StorageKind.MEMORY:
+        return None
+    size = stored_size(storage, message.subject, message.header_size, message.body)
+    return table.STREAM_STORE_FAILED.filled("message too large") if size > _FILE_RECORD_MAX else None
