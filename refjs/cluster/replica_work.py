@@ -31,8 +31,10 @@ class Topic(IntEnum):
 class Download:
     """A follower's progress in fetching a snapshot (``cluster.snapshot_download``)."""
 
-    def __init__(self, builder: SnapshotBuilder, checkpoint: bytes) -> None:
+    def __init__(self, builder: SnapshotBuilder, checkpoint: bytes, survivors: dict[Seq, bytes]) -> None:
         self.builder = builder
+        self.survivors = survivors
+        """The readable messages after the damage in the follower's log, in case the leader cannot read one."""
         self.checkpoint = checkpoint
         """The follower's own checkpoint, to which the body store returns if the download is abandoned."""
         self.index = 0

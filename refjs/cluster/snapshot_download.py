@@ -112,7 +112,9 @@ def continue_download(logs: ClusterLogs, group: Group, host: StreamHost) -> None
         return
     if work.download is None and not raft.lags() and (facts := group.bodies.read_journal()):
         # After a restart, the log may have committed entries that are not applied yet. They need not be fetched again.
-        raft.learn_commit(max(facts), facts[max(facts)].term)
+        index = min(max(facts), raft.last_index)  # Damage can have shortened the log.
+        if index in facts:
+            raft.learn_commit(index, facts[index].term)
     if raft.lags():
         work.is_due = True
         return
@@ -129,6 +131,8 @@ def continue_download(logs: ClusterLogs, group: Group, host: StreamHost) -> None
 
 def _begin_download(group: Group, host: StreamHost, *, reuses_messages: bool) -> Download:
     bodies, replica, checkpoint = group.bodies, host.replica, b""
+    # The checkpoint ends the journal that gives these messages their sequences.
+    survivors = {} if replica.stream.derives_bodies() else read_surviving_bodies(group)
     if group.state_health is not ReplicaHealth.BROKEN and group.raft.state.applied:
         checkpoint = group.write_checkpoint(replica, replica.stream.store.bytes)
     bodies.is_shared = True
@@ -136,7 +140,7 @@ def _begin_download(group: Group, host: StreamHost, *, reuses_messages: bool) ->
     if store is None or not len(store) or store.lost:
         bodies.release_all()  # The files stay until the next checkpoint, because the current one refers to them.
         store = MessageStore(replica.stream.config.storage, 0, bodies)
-    download = group.work.download = Download(SnapshotBuilder(store, bodies.stream_bodies), checkpoint)
+    download = group.work.download = Download(SnapshotBuilder(store, bodies.stream_bodies), checkpoint, survivors)
     return download
 
 
@@ -149,10 +153,8 @@ def _request(offer: InstallSnapshot, download: Download) -> bytes:
 def _find_own_body(
     logs: ClusterLogs, group: Group, host: StreamHost, survivors: dict[Seq, bytes], seq: Seq
 ) -> bytes | None:
-    """Return the follower's copy of a body that the leader cannot read. ``survivors`` is a cache for one part."""
+    """Return the follower's copy of a body that the leader cannot read."""
     body = read_body(logs, group, host, seq)
-    if body is None and not survivors and not host.replica.stream.derives_bodies():
-        survivors.update({0: b""} | read_surviving_bodies(group))
     return survivors.get(seq) if body is None else body
 
 
@@ -166,7 +168,7 @@ def take_part(logs: ClusterLogs, group: Group, host: StreamHost, note: ReplicaNo
     builder, bodies = download.builder, group.bodies
     download.ask_at, download.patience = 0, _PATIENCE_MIN
     try:
-        builder.take_part(reader.rest(), partial(_find_own_body, logs, group, host, {}))
+        builder.take_part(reader.rest(), partial(_find_own_body, logs, group, host, download.survivors))
         bodies.limit_segment()
         if not builder.is_complete:
             return

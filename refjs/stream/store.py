@@ -34,6 +34,7 @@ CACHED_BYTES_MAX: Final = 4 << 20
 _MEMORY_OVERHEAD: Final = 16
 _FILE_OVERHEAD: Final = 30
 _FILE_HEADER_OVERHEAD: Final = 4
+_ERASED: Final = "its record has been erased"
 
 
 def stored_size(storage: StorageKind, subject: Subject, header_size: int, body: bytes) -> int:
@@ -336,11 +337,16 @@ class MessageStore(Home):
             row = pages.get(message.seq)
             location = location if row is None else row.location
         try:
-            return self.body_store.read(location)
+            body = self.body_store.read(location)
         except LostBodyError as error:
             if self.body_store.is_strict:
                 raise
             raise LostMessage(message.seq, str(error)) from error
+        if len(body) != message.size:  # The record of the message's deletion was lost, but its erasure was not.
+            if self.body_store.is_strict:
+                raise LostBodyError(_ERASED)
+            raise LostMessage(message.seq, _ERASED)
+        return body
 
     def must_get(self, seq: Seq) -> StoredMessage:
         """Return the message at ``seq``, which must exist."""

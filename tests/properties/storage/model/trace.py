@@ -165,8 +165,13 @@ class Trace:
         if is_interrupted:
             servers.run(1500 * MILLISECOND)
             self._start_all()
-            if answer is None and judge.matches(servers.hosts()[servers.serving()], before):
+            leader = servers.hosts()[servers.serving()]
+            if answer is None and judge.matches(leader, before):
                 self.model = before
+            elif answer is None and "PURGE" in subject:  # A purge takes several entries, and can stop after any.
+                held = judge.held_by(leader)
+                self.model.messages |= {seq: each for seq, each in before.messages.items() if seq in held}
+                self.model.messages = dict(sorted(self.model.messages.items()))
         assert answer is not None or is_interrupted, "the request got no reply"
         return None if answer is None else json.loads(answer.payload)
 
