@@ -205,6 +205,7 @@ class Group:
         if raft.halted:
             raise DiskError(raft.halted)
         bodies.compacted()
+        bodies.clean()
         return state
 
     def snapshot_index(self) -> int:

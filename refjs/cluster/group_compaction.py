@@ -208,7 +208,6 @@ class GroupCompaction:
                 self._logs.forget_left()
         elif host is not None and group.body_store is not None:
             group.write_checkpoint(host.replica, size)
-            group.body_store.clean()
 
 
 def _end_transfers(group: Group) -> None:

@@ -297,6 +297,10 @@ class ClusterLogs(Logs):
             group.step_aside(self.now, for_any=True)
         return True
 
+    def replaces_index(self, assignment: AssignStream, damage: str) -> bool:
+        self.note_damage(self.groups[assignment.group], damage, ReplicaHealth.BROKEN)
+        return True
+
     def exchanges_notes(self, group: Group) -> bool:
         """Return whether no member of ``group`` is known to run a version that cannot read a ``ReplicaNote``."""
         return not any(self._roster.lacks(each, Capability.REPLICA_NOTES) for each in group.others())

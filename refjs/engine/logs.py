@@ -61,6 +61,10 @@ class Logs(ABC):
         """Report that this server cannot read a message. Return whether the other replicas are asked for it."""
         return False
 
+    def replaces_index(self, assignment: AssignStream, damage: str) -> bool:
+        """Report that this server cannot read an index page. Return whether it is replaced without a restart."""
+        return False
+
     def mark_unassigned(self, assignment: AssignStream) -> None:  # noqa: B027 - only standalone servers need the mark
         """Mark the log of a stream that is being restored from a backup and is not yet in the JetStream metadata."""
 

@@ -50,6 +50,7 @@ from refjs.jetstream.consumers.reply_subjects import (
 from refjs.replica.entries import ForConsumer, GroupEntry
 from refjs.replica.outcomes import GroupOutcome
 from refjs.replica.replica import Replica
+from refjs.storage.body_store import LostBodyError
 from refjs.types.config import AckPolicy, ReplayPolicy
 from refjs.types.message import LostMessage, Message, StoredMessage
 from refjs.types.records import ConsumerInfo, GroupInfo
@@ -127,6 +128,10 @@ class StreamGroup(ABC):
     @abstractmethod
     def delete_consumer(self, name: str, answer: acks.Answer) -> None:
         """Propose the deletion of a consumer and of the messages that are retained only for that consumer."""
+
+    @abstractmethod
+    def replaces_index(self, error: LostBodyError) -> bool:
+        """Report that an index page cannot be read. Return whether the index is replaced without a restart."""
 
     @abstractmethod
     def lose(self, loss: LostMessage) -> None:
@@ -416,7 +421,13 @@ class ConsumerHost(Worker):
             self._idle.note_listeners(self.engine.now, heard=self.service.active())
         if self._in_flight is None:
             self._pass_time()
-            self._carry_out(self._look())
+            try:
+                decision = self._look()
+            except LostBodyError as error:
+                if not self.group.replaces_index(error):
+                    raise
+                return
+            self._carry_out(decision)
         self._set_timer()
 
     def _is_late(self) -> bool:

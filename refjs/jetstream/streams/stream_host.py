@@ -379,6 +379,9 @@ class StreamHost(SweptStream):
             self.engine.log(Level.ERROR, f"JetStream stream '{self.account.name} > {self.name}': {loss}")
             self.propose(MessageLost(loss.seq, self.timestamp()))
 
+    def replaces_index(self, error: LostBodyError) -> bool:
+        return self.engine.logs.replaces_index(self.assignment, str(error))
+
     def resume_reading(self) -> None:
         """Continue the deliveries and schedules that waited for an unreadable message."""
         for consumer in self.consumers.values():
