@@ -23,7 +23,7 @@ from refjs.cluster.messages import (
     ReplicaNote,
     ServerStatus,
 )
-from refjs.cluster.replica_work import Topic
+from refjs.cluster.replica_work import IN_PARTS, Topic
 from refjs.engine.events import DeadlineReached, DiskSynced, Received
 from refjs.engine.router import RouteTo
 from refjs.raft.messages import (
@@ -135,7 +135,8 @@ def of_raft(message: Message) -> Frame:
         case InstallSnapshot():
             size = len(message.snapshot.data)
             part = f" (part {message.part + 1} of {message.parts})" * (message.parts > 1)
-            return Frame("snapshot", f"{term}, snapshot at index {message.snapshot.index}{part}, {size:,} bytes")
+            what = "announced" if message.snapshot.data == IN_PARTS else f"{size:,} bytes"
+            return Frame("snapshot", f"{term}, snapshot at index {message.snapshot.index}{part}, {what}")
         case SnapshotHeld():
             return Frame("stored", f"{term}, received {message.held} parts of the snapshot at index {message.index}")
         case TimeoutNow():

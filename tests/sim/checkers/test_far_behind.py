@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 import pytest
@@ -37,7 +38,7 @@ def test_a_snapshot_arrives_whatever_happens_on_the_way(trouble: Fault) -> None:
     assert failed(outcome) == []
     assert outcome.history.capture is not None
     parts = [each for each in outcome.history.capture.messages if each.frame.kind == "snapshot" and each.arrivals]
-    parts = [each for each in parts if int(each.frame.text.split()[-2]) > 100_000]
+    parts = [each for each in parts if re.search(r"part of a snapshot, \d{6} bytes", each.frame.text)]
     before = [part for part in parts if part.sent < TROUBLE_MS * MILLISECOND]
     assert 0 < len(before) < PARTS <= len(parts) <= PARTS + len(before) + WINDOW
     assert {part.target for part in parts} == {"n3"}
