@@ -146,6 +146,9 @@ class StreamLog(Log[GroupEntry]):
             self.checkpoint()
         if self._erased or self._segments.usage.is_erasing:  # A crash has interrupted a secure delete.
             self._overwrite()
+        pages = self.replica.stream.store.pages
+        if pages is not None and pages.damage:  # The disk loses even new writes, so only a later start can help.
+            raise LostBodyError(pages.damage)
 
     def _leave_out_missing(self) -> bool:
         """Remove and log the messages whose segment files are truncated or missing. Return whether any were lost.

@@ -13,7 +13,6 @@ from __future__ import annotations
 
 from array import array
 from collections.abc import Iterator
-from contextlib import suppress
 from itertools import islice
 from struct import Struct
 from sys import byteorder
@@ -137,6 +136,8 @@ class MessageIndex:
         """An exclusive upper bound on the sequences of the messages in the index."""
         self.has_moved = False
         """Whether compaction has moved any message body from its original location."""
+        self.damage = ""
+        """Why ``write`` could not read a page, or an empty string."""
         self.missing: dict[Seq, None] = {}
         """The messages whose bodies this replica does not have. Their rows have the location 0."""
         self._is_frozen = False
@@ -533,8 +534,10 @@ class MessageIndex:
         for page in self._pages.values():
             if not page.twin or (left > 0 and page.twin >> SEGMENT_SHIFT == page.location >> SEGMENT_SHIFT):
                 left -= page.size
-                with suppress(LostBodyError):  # The page is rebuilt at the next start.
+                try:
                     page.twin = self._write_again(page.twin, self._read(page))
+                except LostBodyError as error:  # The page is rebuilt at the next start.
+                    self.damage = str(error)
         self._write_table(writer)
 
     def measure(self) -> int:

@@ -899,9 +899,10 @@
 
 - name: an erased message is only removed
   story: The payload of a securely deleted message stays on disk.
-  module: refjs.replica.erasure
-  function: erase_strays
-  insert: return
+  module: refjs.jetstream.streams.stream_host
+  function: StreamHost.drain
+  sound: self.log.erase(self.replica.erased.pop())
+  faulty: self.replica.erased.pop()
   killed_by: [P16]
   scenario: fuzz_small
   trigger: no_faults
