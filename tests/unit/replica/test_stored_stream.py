@@ -181,6 +181,22 @@ def test_a_lost_stretch_of_the_index_is_made_good(back: int) -> None:
 
 @pytest.mark.req("STR-SEQ-004")
 @pytest.mark.parametrize("count", [1_000, 20_000])
+def test_a_damaged_block_of_the_index_leaves_every_message_listed(count: int) -> None:
+    """No damaged disk block, and no damage to half of the pages, makes a message unreachable."""
+    disk = large_store(count)
+    name = disk.list(HOME)[-2]
+    pages, size = index_pages(disk.read(name)), len(disk.read(name))
+    middle = pages[len(pages) // 2] - FRAME_SIZE
+    blocks = [(at, min(at + 4096, size)) for at in range(pages[0] - 4096, size, 1_000)]
+    for begin, end in [(pages[0], middle), (middle, size), *blocks]:
+        damaged = disk.fork()
+        damaged.overwrite(name, begin, b"?" * (end - begin))
+        store = opened(damaged).replica.stream.store
+        assert (len(store), store.lost) == (count, [])
+
+
+@pytest.mark.req("STR-SEQ-004")
+@pytest.mark.parametrize("count", [1_000, 20_000])
 def test_damage_to_all_index_pages_of_a_file_loses_no_message(count: int) -> None:
     """The second copy of each index page is in the next file."""
     disk = large_store(count)
