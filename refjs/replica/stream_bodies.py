@@ -73,7 +73,7 @@ class StreamBodies(BodyStore):
         if location & IN_ENTRY:
             return self.segments.logs.body(location, self.segments.usage), 0
         if not location:
-            raise LostBodyError("this replica does not have its body")
+            raise LostBodyError("this replica has no copy of the message's data")
         try:
             index, data = self.segments.read(location)
             if index == 0 and data.startswith(_LABELLED):

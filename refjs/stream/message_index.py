@@ -71,7 +71,7 @@ class IndexRow:
 
 @final
 class LostPage(NamedTuple):
-    """What a checkpoint says about a page that cannot be read. ``present`` has one bit for each row with a message."""
+    """What a checkpoint says about a page that cannot be read. ``present`` is a bitmap of its stored messages."""
 
     number: int
     present: int
@@ -343,7 +343,7 @@ class MessageIndex:
         return [each for each in copies if each[0] >> SEGMENT_SHIFT == segment]
 
     def presence(self, start: Seq, end: Seq, most: int) -> dict[int, int]:
-        """Return up to ``most`` pages that overlap ``[start, end)``, each with one bit for each row with a message."""
+        """Return up to ``most`` pages that overlap ``[start, end)``, each as a bitmap of its stored messages."""
         numbers = [number for number in self._pages if start // ROWS <= number and number * ROWS < end]
         return {number: self._pages[number].present() for number in numbers[:most]}
 
