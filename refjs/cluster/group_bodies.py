@@ -163,7 +163,20 @@ class GroupBodies(BodyStore):
         self._forget_plans()
         replica = Replica.from_index(index, profile, self)
         self.segments.logs.id_seqs = replica.stream.id_seqs()
+        self._empty_unjournalled()
         return replica
+
+    def _empty_unjournalled(self) -> None:
+        """Plan to move the messages out of each earlier log file whose journal is damaged.
+
+        Only the index still has their sequences. A moved message has its sequence in its own record.
+        """
+        log, usage = self._log, self.segments.usage
+        if log is not None:
+            salts = {log.salt_for(each) for each in self.journal.first_indexes() if self.journal.is_damaged(each)}
+            layouts = {number: usage.log_layout(number) for number, _ in usage.in_use()}
+            self._to_empty = [number for number, (begin, salt) in layouts.items() if begin and salt in salts]
+            self.gives_back |= bool(self._to_empty)
 
     def finish_erasure(self, store: MessageStore) -> None:
         """Overwrite the stray records if the last snapshot asks for that, and delete all files that may copy them."""

@@ -75,6 +75,19 @@ class SequenceJournal:
             at = next_record(data, at + record.size + OVERHEAD, len(data), UNSALTED)
         return facts
 
+    def is_damaged(self, first_index: int) -> bool:
+        """Return whether a part of the journal of the log file that starts at ``first_index`` is unreadable."""
+        try:
+            data, at = self._disk.read(f"{self._directory}/{first_index}"), 0
+        except Unreadable:
+            return True
+        while at < len(data):
+            record = look(data, at, len(data), UNSALTED)
+            if record.size < 0 or record.problem:
+                return True
+            at += record.size + OVERHEAD
+        return False
+
     def first_indexes(self) -> list[int]:
         """Return the first index of each log file that has a journal."""
         names = [name.rpartition("/")[2] for name in self._disk.list(f"{self._directory}/")]

@@ -48,10 +48,14 @@ class SegmentNames:
         self._newest = max(self._newest, serial)
 
     def allocate(self, usage: SegmentUsage) -> int:
-        """Return the number of a new segment. A number that ``usage`` lists is taken even if its file is lost."""
+        """Return the number of a new segment.
+
+        A number that ``usage`` lists or has marked for deletion is taken, even if its file no longer exists.
+        """
+        dead = usage.dead()
         for serial in range(self._newest + 1, self._newest + 1 + NUMBER_MAX):
             number = _number_of(serial)
-            if number not in self._serials and number not in usage:
+            if number not in self._serials and number not in usage and number not in dead:
                 self._serials[number] = self._newest = serial
                 return number
         raise DiskError(f"{self._directory} has {NUMBER_MAX} segment files, which is the maximum")

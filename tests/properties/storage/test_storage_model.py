@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from typing import Final
 
 import pytest
 
@@ -16,9 +17,14 @@ from tests.properties.storage.model.trace import play
 
 pytestmark = pytest.mark.long  # The traces patch the core's constants, which a compiled core does not allow.
 
+FOUND: Final = (
+    10_112,  # After the segment numbers had wrapped, a new segment got the number of one that was marked for deletion.
+    10_819,  # The index of a single replica was damaged after its sequence journal.
+)
+
 
 @pytest.mark.req("STR-SEQ-004", "STR-MDEL-001", "CLU-REC-001", "CLU-REC-010")
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", [*range(12), *FOUND])
 def test_a_random_trace_leaves_exactly_the_messages_of_the_model(seed: int) -> None:
     """No trace loses a message, keeps an erased one, or leaks disk space or memory."""
     play(seed)

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Final, NamedTuple
 
 from refjs.cluster.group_bodies import GroupBodies
 from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.replica.stream_bodies import StreamBodies
-from refjs.storage.body_store import SEGMENT_SHIFT
+from refjs.storage.body_store import SEGMENT_SHIFT, LostBodyError
 from refjs.storage.compressed_disk import SUFFIX
 from refjs.storage.log_segments import offset_in_file
 from refjs.storage.records import OVERHEAD
@@ -104,7 +105,9 @@ def places_of(servers: Servers, name: str) -> dict[int, list[Place]]:
     bodies = _bodies_of(store)
     places: dict[int, list[Place]] = {}
     for message in store.messages():
-        origin = bodies.read_with_origin(message.location)[1] if message.location > 0 and message.size else 0
+        origin = 0
+        with suppress(LostBodyError):  # An empty message outlives its record.
+            origin = bodies.read_with_origin(message.location)[1] if message.location > 0 else 0
         locations = [each for each in (abs(message.location), origin) if each]
         places[message.seq] = [_place_of(bodies.segments, servers.drives[name], each) for each in locations]
     return places
