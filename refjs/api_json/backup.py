@@ -77,7 +77,7 @@ class _ByName(Kind):
 
 
 _COUNTS: Final = _Counts("map[string]uint64")
-_SNAPSHOT: Final = Struct(
+SNAPSHOT: Final = Struct(
     "server.JSApiStreamSnapshotRequest",
     {"deliver_subject": TEXT, "no_consumers": FLAG, "chunk_size": INT, "window_size": INT, "jsck": FLAG},
 )
@@ -146,7 +146,7 @@ class ConsumerBackup:
 
 def decode_snapshot(body: bytes, profile: Profile) -> SnapshotRequest | ApiError:
     """Decode the body of a STREAM.SNAPSHOT request."""
-    record = decode(body, _SNAPSHOT, profile)
+    record = decode(body, SNAPSHOT, profile)
     if isinstance(record, ApiError):
         return record
     return SnapshotRequest(

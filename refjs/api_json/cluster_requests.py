@@ -12,7 +12,7 @@ from refjs.lazy_dataclass import dataclass
 from refjs.types.config import Placement
 from refjs.types.profile import Profile
 
-_STEP_DOWN: Final = Struct("server.JSApiLeaderStepdownRequest", {"placement": PLACEMENT})
+STEP_DOWN: Final = Struct("server.JSApiLeaderStepdownRequest", {"placement": PLACEMENT})
 _PEER: Final = {
     "stream_remove_peer_response": Struct("server.JSApiStreamRemovePeerRequest", {"peer": TEXT}),
     "stream_evacuate_peer_response": Struct("server.JSApiStreamEvacuatePeerRequest", {"peer": TEXT}),
@@ -22,7 +22,7 @@ _PEER: Final = {
 _SERVER: Final = {"peer": TEXT, "peer_id": TEXT}
 _REMOVE: Final = Struct("server.JSApiMetaServerRemoveRequest", _SERVER)
 _EVACUATE: Final = Struct("server.JSApiMetaServerEvacuateRequest", _SERVER)
-_MOVE: Final = Struct(
+MOVE: Final = Struct(
     "server.JSApiMetaServerStreamMoveRequest", {"server": TEXT, "cluster": TEXT, "domain": TEXT, "tags": TEXTS}
 )
 _RESCUE: Final = Struct("server.JSApiMetaRescueRequest", {"quorum_needed": INT})
@@ -45,7 +45,7 @@ def decode_step_down(body: bytes, profile: Profile) -> Placement | ApiError:
 
     If the step-down request has an empty body, any server may become the new leader.
     """
-    record = decode_optional(body, _STEP_DOWN, profile)
+    record = decode_optional(body, STEP_DOWN, profile)
     if isinstance(record, ApiError):
         return record
     wish = record.record("placement")
@@ -82,7 +82,7 @@ def decode_move(body: bytes, profile: Profile) -> MoveRequest | ApiError:
 
     The ``cluster`` and ``domain`` fields are ignored, because a stream can move only within one cluster.
     """
-    record = decode(body, _MOVE, profile)
+    record = decode(body, MOVE, profile)
     return record if isinstance(record, ApiError) else MoveRequest(record.text("server"), record.texts("tags") or [])
 
 

@@ -91,10 +91,10 @@ CREATE: Final = Struct(
         "pedantic": FLAG,
     },
 )
-_PAUSE: Final = Struct("server.JSApiConsumerPauseRequest", {"pause_until": TIME})
-_UNPIN: Final = Struct("server.JSApiConsumerUnpinRequest", {"group": TEXT})
-_RESET: Final = Struct("server.JSApiConsumerResetRequest", {"seq": UINT64})
-_PAGE: Final = Struct("server.JSApiConsumersRequest", {"offset": INT})
+PAUSE: Final = Struct("server.JSApiConsumerPauseRequest", {"pause_until": TIME})
+UNPIN: Final = Struct("server.JSApiConsumerUnpinRequest", {"group": TEXT})
+RESET: Final = Struct("server.JSApiConsumerResetRequest", {"seq": UINT64})
+PAGE: Final = Struct("server.JSApiConsumersRequest", {"offset": INT})
 
 
 @unique
@@ -130,7 +130,7 @@ def decode_consumer_create(body: bytes, profile: Profile) -> ConsumerCreateReque
 
 def decode_consumer_page(body: bytes, profile: Profile) -> int | ApiError:
     """Decode the page offset from a CONSUMER.NAMES or CONSUMER.LIST request."""
-    record = decode_optional(body, _PAGE, profile)
+    record = decode_optional(body, PAGE, profile)
     return record if isinstance(record, ApiError) else max(record.integer("offset"), 0)
 
 
@@ -140,13 +140,13 @@ def decode_consumer_pause(body: bytes, profile: Profile) -> Nanos | ApiError | N
     Return None if the request asks to resume the consumer. A pause request whose body is not JSON also resumes the
     consumer.
     """
-    record = decode_optional(body, _PAUSE, profile)
+    record = decode_optional(body, PAUSE, profile)
     return record if isinstance(record, ApiError) else _time_or_none(record.time("pause_until"))
 
 
 def decode_consumer_unpin(body: bytes) -> str | ApiError:
     """Decode the name of the priority group from a CONSUMER.UNPIN request (CON-PRI-005)."""
-    record = decode_leniently(body, _UNPIN)
+    record = decode_leniently(body, UNPIN)
     if isinstance(record, str):
         return INVALID_JSON.filled(record)
     return record.text("group") or INVALID_JSON.filled("consumer group not specified")
@@ -157,7 +157,7 @@ def decode_consumer_reset(body: bytes) -> Seq | ApiError:
 
     A start sequence of 0 resets the consumer to its ack floor.
     """
-    record = decode_leniently(body, _RESET) if body else Record()
+    record = decode_leniently(body, RESET) if body else Record()
     return INVALID_JSON.filled(record) if isinstance(record, str) else record.integer("seq")
 
 

@@ -21,7 +21,7 @@ from refjs.lazy_dataclass import dataclass
 from refjs.types.profile import Profile
 from refjs.types.units import Nanos, Seq
 
-_PURGE: Final = Struct("server.JSApiStreamPurgeRequest", {"filter": TEXT, "seq": UINT64, "keep": UINT64})
+PURGE: Final = Struct("server.JSApiStreamPurgeRequest", {"filter": TEXT, "seq": UINT64, "keep": UINT64})
 MESSAGE_GET: Final = Struct(
     "server.JSApiMsgGetRequest",
     {
@@ -37,12 +37,12 @@ MESSAGE_GET: Final = Struct(
         "no_hdr": FLAG,
     },
 )
-_MESSAGE_DELETE: Final = Struct("server.JSApiMsgDeleteRequest", {"seq": UINT64, "no_erase": FLAG})
-_STREAM_INFO: Final = Struct(
+MESSAGE_DELETE: Final = Struct("server.JSApiMsgDeleteRequest", {"seq": UINT64, "no_erase": FLAG})
+STREAM_INFO: Final = Struct(
     "server.JSApiStreamInfoRequest", {"deleted_details": FLAG, "subjects_filter": TEXT, "offset": INT}
 )
-_STREAM_NAMES: Final = Struct("server.JSApiStreamNamesRequest", {"offset": INT, "subject": TEXT})
-_STREAM_LIST: Final = Struct("server.JSApiStreamListRequest", {"offset": INT, "subject": TEXT})
+STREAM_NAMES: Final = Struct("server.JSApiStreamNamesRequest", {"offset": INT, "subject": TEXT})
+STREAM_LIST: Final = Struct("server.JSApiStreamListRequest", {"offset": INT, "subject": TEXT})
 
 
 @final
@@ -97,7 +97,7 @@ class StreamPageRequest:
 
 def decode_purge(body: bytes, profile: Profile) -> PurgeRequest | ApiError:
     """Decode a STREAM.PURGE request, in which ``seq`` and ``keep`` are mutually exclusive (STR-PRG-001)."""
-    record = decode_optional(body, _PURGE, profile)
+    record = decode_optional(body, PURGE, profile)
     if isinstance(record, ApiError):
         return record
     request = PurgeRequest(record.text("filter"), record.integer("seq"), record.integer("keep"))
@@ -129,7 +129,7 @@ def decode_message_delete(body: bytes, profile: Profile) -> MessageDeleteRequest
     """Decode a STREAM.MSG.DELETE request, returning a "bad request" error for an empty body (STR-MDEL-003)."""
     if is_empty_request(body):
         return BAD_REQUEST
-    record = decode(body, _MESSAGE_DELETE, profile)
+    record = decode(body, MESSAGE_DELETE, profile)
     if isinstance(record, ApiError):
         return record
     return MessageDeleteRequest(record.integer("seq"), record.flag("no_erase"))
@@ -137,7 +137,7 @@ def decode_message_delete(body: bytes, profile: Profile) -> MessageDeleteRequest
 
 def decode_stream_info(body: bytes, profile: Profile) -> StreamInfoRequest | ApiError:
     """Decode the body of a STREAM.INFO request."""
-    record = decode_optional(body, _STREAM_INFO, profile)
+    record = decode_optional(body, STREAM_INFO, profile)
     if isinstance(record, ApiError):
         return record
     return StreamInfoRequest(
@@ -147,12 +147,12 @@ def decode_stream_info(body: bytes, profile: Profile) -> StreamInfoRequest | Api
 
 def decode_stream_names(body: bytes, profile: Profile) -> StreamPageRequest | ApiError:
     """Decode the body of a STREAM.NAMES request."""
-    return _stream_page(body, _STREAM_NAMES, profile)
+    return _stream_page(body, STREAM_NAMES, profile)
 
 
 def decode_stream_list(body: bytes, profile: Profile) -> StreamPageRequest | ApiError:
     """Decode the body of a STREAM.LIST request."""
-    return _stream_page(body, _STREAM_LIST, profile)
+    return _stream_page(body, STREAM_LIST, profile)
 
 
 def _stream_page(body: bytes, request: Struct, profile: Profile) -> StreamPageRequest | ApiError:
