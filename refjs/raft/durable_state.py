@@ -394,7 +394,7 @@ class DiskStore(Store):
         records, damaged_bytes, is_end_intact, salt = self.wal.read_damaged_copy()
         try:
             entries = {index: decode_entry(data) for index, data in records.items()}
-            return Survivors(entries, damaged_bytes, is_end_intact, bool(entries) and salt == self.wal.salt_for(1))
+            return Survivors(entries, damaged_bytes, is_end_intact, salt == self.wal.salt_for(1))
         except CorruptData:
             return None
 

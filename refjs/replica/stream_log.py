@@ -142,7 +142,7 @@ class StreamLog(Log[GroupEntry]):
         if lost:
             self._log_line(Level.ERROR, lost)
         # A segment of an earlier format is not continued, because its checksums do not cover the position.
-        if self._leave_out_missing() or found.holes or lost or not self._segments.salt:
+        if self._leave_out_missing() or found.holes or found.lacks_fallback or lost or not self._segments.salt:
             self.checkpoint()
         if self._erased or self._segments.usage.is_erasing:  # A crash has interrupted a secure delete.
             self._overwrite()

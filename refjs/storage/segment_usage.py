@@ -96,12 +96,14 @@ class SegmentUsage:
             use.used -= size
             self.released += size
             if use.used < 0:  # Only a damaged index can cause negative usage, so keep the segment.
-                use.used, use.is_kept = 0, True
+                use.used, use.is_kept, use.strays = 0, True, EVERYTHING
 
     def release_all(self) -> None:
         """Record that no data in any segment is still in use."""
         for use in self._uses.values():
             use.used = 0
+            if use.is_kept:  # The file stays, and its messages may get new records elsewhere.
+                use.strays = EVERYTHING
         self.released = _UNKNOWN
 
     def keep(self, number: int) -> None:

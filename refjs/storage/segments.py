@@ -103,6 +103,8 @@ class Opened:
     unwritten: list[str] = field(default_factory=list)
     """The segment files that were created just before a crash and never received a complete checkpoint."""
     is_new: bool = False
+    lacks_fallback: bool = False
+    """Whether the checkpoint before the newest one is damaged, so that it could not replace the newest one."""
 
 
 @final
@@ -195,6 +197,7 @@ class Segments:
                 continue
             after.append((number, data, begin))
             if not problem:
+                found.lacks_fallback = self.former in self.usage and not self._has_checkpoint(self.former)
                 self._remove_unknown(numbers[:position])
                 break
             found.holes.append(Hole(self.name(number), 0, begin, 2, 1, problem))
@@ -206,6 +209,29 @@ class Segments:
         found.is_new = not after
         self._uncompressed = dict.fromkeys([number for number in numbers if self.usage.size(number)])
         return found
+
+    def _has_checkpoint(self, number: int) -> bool:
+        """Return whether the checkpoint of a segment passes its checksum. The records are not read."""
+        name = self.name(number)
+        try:
+            head = self.disk.read_part(name, 0, HEADER_SIZE)
+            if not _has_header(head):
+                return False
+            data = head + self.disk.read_part(name, HEADER_SIZE, _HEADER.unpack_from(head)[5])
+        except Unreadable:
+            return False
+        return self.names.serial(number) == 1 or self._find_checkpoint(number, data) is not None
+
+    def _find_checkpoint(self, number: int, data: bytes) -> bytes | None:
+        """Return the stored checkpoint of a segment whose header is intact, or None if it fails its checksum."""
+        _, version, _, _, _, length, checksum = _HEADER.unpack_from(data)
+        checkpoint = data[HEADER_SIZE : HEADER_SIZE + length]
+        if len(checkpoint) < length:
+            return None
+        if version == VERSION and length >= _SIZE.size:
+            start = length - _SIZE.size - _SIZE.unpack_from(checkpoint, length - _SIZE.size)[0]
+            checkpoint = checkpoint[start : -_SIZE.size] if start >= 0 else b""
+        return checkpoint if crc32(checkpoint, self._salt_in(number, data)) == checksum else None
 
     def _is_cut_short(self, number: int) -> bool:
         """Return whether a segment that holds live data exists, but lacks its end."""
@@ -315,7 +341,7 @@ class Segments:
         """Load the checkpoint of a segment. Return the offset of its first record and any problem found."""
         if not _has_header(data):
             return HEADER_SIZE, "the header fails its checksum"
-        magic, version, is_sealed, itself, first_index, length, checksum = _HEADER.unpack_from(data)
+        magic, version, is_sealed, itself, first_index, length, _ = _HEADER.unpack_from(data)
         begin = HEADER_SIZE + length
         if magic != _MAGIC or itself != self.names.serial(number):
             return begin, "the file is not a segment of this log"
@@ -325,11 +351,8 @@ class Segments:
             raise WrongKey(f"{self.name(number)} is {'' if is_sealed else 'not '}encrypted")
         if itself == 1:  # The first segment has no checkpoint.
             return begin, ""
-        checkpoint = data[HEADER_SIZE:begin]
-        if version == VERSION and len(checkpoint) == length >= _SIZE.size:
-            start = length - _SIZE.size - _SIZE.unpack_from(checkpoint, length - _SIZE.size)[0]
-            checkpoint = checkpoint[start : -_SIZE.size] if start >= 0 else b""
-        if len(data) < begin or crc32(checkpoint, self._salt_in(number, data)) != checksum:
+        checkpoint = self._find_checkpoint(number, data)
+        if checkpoint is None:
             return begin, "the checkpoint fails its checksum"
         reader = Reader(self._open_sealed(checkpoint, number, 0))
         try:

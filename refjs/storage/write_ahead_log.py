@@ -411,6 +411,7 @@ class Wal:
         """Return the readable records of the saved copy of the damaged file, by index.
 
         Also return the number of damaged bytes, whether the file ends with an intact record, and the records' salt.
+        The salt is 0 if neither the header nor any record is readable.
         """
         data, records = self._readable(f"{self.name}{_ASIDE}"), dict[int, bytes]()
         head, written = _read_head(data, self._log), written_size(data)
@@ -421,7 +422,8 @@ class Wal:
             with suppress(WrongKey):  # The copy is not rewritten when the key changes.
                 records[found.number] = self._opened(data[at + FRAME_SIZE : at + FRAME_SIZE + found.size], RECORD)
             damaged, end = damaged + at - end, at + found.size + OVERHEAD
-        return records, damaged + max(written - end, 0), 0 < written <= end, salt
+        is_known = bool(records) or not isinstance(head, str)
+        return records, damaged + max(written - end, 0), 0 < written <= end, salt if is_known else 0
 
     def remove_damaged_copy(self) -> None:
         """Delete the saved copy of a damaged file, if there is one."""

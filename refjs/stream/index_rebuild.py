@@ -58,8 +58,9 @@ def rebuild_pages(store: MessageStore, lost: list[LostPage], *, derives: bool) -
     for seq in store.lost:
         pages.missing.pop(seq, None)
     _relink(store, pages)
+    locations = pages.locations()  # Reading all pages moves some, which must be counted before the release.
     body_store.release_all()
-    for location, size in pages.locations():
+    for location, size in locations:
         body_store.claim(location, size)
 
 

@@ -20,6 +20,9 @@ pytestmark = pytest.mark.long  # The traces patch the core's constants, which a 
 FOUND: Final = (
     10_112,  # After the segment numbers had wrapped, a new segment got the number of one that was marked for deletion.
     10_819,  # The index of a single replica was damaged after its sequence journal.
+    20_193,  # Every record in the first Raft log file of a single replica was damaged.
+    20_430,  # Rebuilding an index page miscounted a segment, which then stayed on disk with an erased message.
+    20_574,  # The two newest checkpoints were damaged, one after the other.
 )
 
 
