@@ -168,8 +168,8 @@ def test_the_steps_of_a_vector_show_what_matters() -> None:
     ]
     test = vector.build({"id": "STR-API-001/1", "title": "t", "requirements": ["STR-API-001"], "steps": steps})
     assert steps_in_words(Deviation(rules=[], title="", test=test)) == [
-        "For i from 1 to 3: publish `m<i>` to a.",
-        "Publish `x` to a, with the reply subject in (2 times).",
+        "For i from 1 to 3: publish `m<i>` to test.a.",
+        "Publish `x` to test.a, with the reply subject in (2 times).",
         "Expect `-ERR '$JS.API'`.",
     ]
 

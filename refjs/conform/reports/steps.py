@@ -19,10 +19,14 @@ from refjs.conform.reports.vector_steps import as_trace_step
 from refjs.conform.traces.moments import MOMENT
 from refjs.conform.traces.trace import PERCENT, Ack, Confirm, Request, Restart, Step, Subscribe, Trace, Unsubscribe
 
-_MARK: Final = re.compile(r"(?:%|\{\{u\}\})[.-](?=[^\s`])|\.(?:%|\{\{u\}\})(?![\w-])|%|\{\{u\}\}")
+_TOKEN: Final = re.compile(r"(?:(?<![\w-])|(?<=\\[nt]))(?:%|\{\{u\}\})(?![\w{-])")
+"""Matches the placeholder for a test's unique name prefix if it is a whole token of a subject."""
+_MARK: Final = re.compile(r"(?<![\w-])(?:%|\{\{u\}\})-(?=\w)|%|\{\{u\}\}")
 _LITERAL: Final = re.compile(r"text matching ((?:[^\\.*+?|()\[\]]|\\\W)*)")
 """Matches the description of a regular expression that matches only one text."""
 _SHOWN: Final = 80
+_LONG: Final = 240
+"""The number of characters shown of a CONNECT or of raw input, in which any part may cause a failure."""
 _FEW: Final = 4
 _PAUSE: Final = 100
 """A gap of at least this many ms between two steps of a trace is described as a wait."""
@@ -55,8 +59,8 @@ _ACTIONS: Final = {
 
 
 def plain(text: str) -> str:
-    """Remove the placeholder for a test's unique name prefix from ``text``."""
-    return _MARK.sub("", text).replace(PERCENT, "%")
+    """Remove the placeholder for a test's unique name prefix from names, and show it as ``test`` in subjects."""
+    return _MARK.sub("", _TOKEN.sub("test", text)).replace(PERCENT, "%")
 
 
 def capitalised(text: str) -> str:
@@ -207,12 +211,14 @@ def _of_connection(step: vector.Step) -> str:
         case vector.Open():
             return f"open a TCP connection and read INFO{_on(step.on)}"
         case vector.Connect() if step.options is not None or step.server or step.on != "c":
-            options = "" if step.options is None else f" with {short(dict(step.options), _SHOWN)}"
+            options = "" if step.options is None else f" with {short(dict(step.options), _LONG)}"
+            options += " and without echo" if step.options is not None and "echo" not in step.options else ""
             return f"connect{f' to {step.server}' if step.server else ''}{options}{_on(step.on)}"
         case vector.Close():
             return f"close the connection{_on(step.on)}"
         case vector.Send():
-            return f"send {shown(step.text or step.base64 or step.json)}{_on(step.on)}"
+            data = f"`{short(step.text, _LONG)}`" if step.text else shown(step.base64 or step.json)
+            return f"send {data}{_on(step.on)}"
         case vector.Unsub():
             return f"unsubscribe after {counted(step.max, 'message')}" if step.max else "unsubscribe"
         case _:
