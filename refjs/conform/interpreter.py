@@ -11,6 +11,7 @@ import json
 import re
 from collections import deque
 from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import field, replace
 from itertools import count
 from typing import Final, assert_never, final
@@ -212,6 +213,20 @@ class VectorRun:
         except ProtocolError:
             pass  # The vectors report invalid protocol data.
         return ""
+
+    def is_server_responsive(self) -> bool:
+        """Return whether the server answers a PING on any connection that the vector has left open."""
+
+        def pongs() -> int:
+            return sum(each.pongs + each.received.count(b"PONG\r\n") for each in self._sessions.values())
+
+        before = pongs()
+        connected = [name for name, each in self._sessions.items() if not each.closed]
+        with suppress(TargetError, ProtocolError):
+            for conn in connected:
+                self._send(conn, client.PING)
+            self._until(lambda: pongs() > before or all(each.closed for each in self._sessions.values()), self.timeout)
+        return pongs() > before
 
     def _do_all(self, steps: list[Step], location: str) -> bool:
         """Run ``steps`` and return whether the vector can continue."""

@@ -112,7 +112,10 @@ def _of_vector(test: Mapping[str, Any], url: str | None, start: str | None) -> A
             if reason := link.admit(script):
                 return Attempt(Result.UNDECIDED, _NEEDS_START if pool is None else f"The test was {reason}.")
             played.run(script)
-            log = None if pool is None or not played.failures else pool.crash_log()
+            # A server at its connection limit refuses the probe of ``crash_log``. In a cluster, a connection that
+            # responds says nothing about the other servers.
+            is_suspect = pool is not None and played.failures and (script.servers or not played.is_server_responsive())
+            log = pool.crash_log() if pool is not None and is_suspect else None
         finally:
             with suppress(TargetError):
                 link.close_all()
