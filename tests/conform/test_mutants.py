@@ -107,7 +107,7 @@ MUTANTS: Final = (
         ("CON-PSH-002/2", "PRO-DLV-002/1", "PRO-DLV-002/2"),
         inward=mutants.no_queue_groups,
     ),
-    Mutant("echoes always", ("PRO-DLV-003/1",), inward=mutants.always_echo),
+    Mutant("echoes always", ("PRO-DLV-002/3", "PRO-DLV-003/1"), inward=mutants.always_echo),
     Mutant(
         "never says that nobody responds",
         ("CON-PUL-016/1", "PRO-DLV-008/1", "STR-DEL-001/1", "STR-DIR-001/1", "STR-PUB-003/1", "STR-UPD-006/1"),
