@@ -19,6 +19,7 @@ from refjs.conform.vector import Vector
 class Severity(StrEnum):
     """How much a difference matters, from most to least."""
 
+    SECURITY = "security"
     DATA = "data-loss"
     CLIENTS = "breaks-clients"
     APPLICATION = "may-matter"

@@ -54,15 +54,24 @@ def known(vector: str) -> tuple[str, ...]:
     return _record().get(vector, ())
 
 
+def last_failing(vector: str, release: str) -> tuple[str, ...]:
+    """Return the last release of each failing range from ``release`` on, or nothing if ``release`` passes the vector.
+
+    Two vectors that fail because of one bug have the same result, because the same releases fixed them.
+    """
+    if release not in RELEASES:
+        return ()
+    position = RELEASES.index(release)
+    ranges = [each.split(" to ") for each in known(vector)]
+    left = [ends for ends in ranges if position <= RELEASES.index(ends[-1])]
+    return tuple(ends[-1] for ends in left) if left and RELEASES.index(left[0][0]) <= position else ()
+
+
 def defects_of(release: str) -> dict[str, str]:
     """Return a baseline of accepted failures that lists the vectors that a nats-server release is known to fail."""
-    location = RELEASES.index(release)
-    ends = {vector: [each.split(" to ") for each in by] for vector, by in _record().items()}
-    return {
-        vector: f"a known bug in nats-server {release}"
-        for vector, by in ends.items()
-        if any(RELEASES.index(end[0]) <= location <= RELEASES.index(end[-1]) for end in by)
-    }
+    if release not in RELEASES:
+        raise ValueError(f"Unknown release {release}")
+    return {vector: f"a known bug in nats-server {release}" for vector in _record() if last_failing(vector, release)}
 
 
 @lru_cache(1)

@@ -12,7 +12,7 @@ A baseline is a JSON object that maps names to reasons. A name has one of these 
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Hashable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -61,7 +61,18 @@ def findings_under(
         replace(each, excused=baseline.get(_name_of(each), old.get(index, by_vector.get(index))))
         for index, each in enumerate(failures)
     ]
-    return [_excused_as_a_whole(finding, baseline) for finding in findings_of(marked, Passes(report))]
+    passes = Passes(report)
+    if baseline:
+        # An entry may have been written for a finding that joined bugs with different fixes. It still excuses them all.
+        joined = (_excused_as_a_whole(each, baseline) for each in findings_of(marked, passes, by_fix=False))
+        reasons = {_key_of(each): each.excused for finding in joined for each in finding.failures}
+        marked = [replace(each, excused=reasons[_key_of(each)]) for each in marked]
+    return [_excused_as_a_whole(finding, baseline) for finding in findings_of(marked, passes)]
+
+
+def _key_of(failure: Deviation) -> Hashable:
+    """Return a key that identifies a failure and its copies within one run."""
+    return failure.id, failure.vector, id(failure.trace), failure.lane, failure.place
 
 
 def _name_of(failure: Deviation) -> str:

@@ -8,7 +8,7 @@ evidence.
 from __future__ import annotations
 
 import re
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import Final, final
@@ -16,11 +16,11 @@ from typing import Final, final
 from msgspec.structs import replace
 
 from refjs.conform import levels
-from refjs.conform.deviation import Deviation
+from refjs.conform.deviation import Deviation, Severity
 from refjs.conform.interpreter import step_index
-from refjs.conform.releases import defects_of
+from refjs.conform.releases import defects_of, last_failing
 from refjs.conform.reports import rules
-from refjs.conform.reports.contrast import Kind, contrast_of, is_read, step_of
+from refjs.conform.reports.contrast import Kind, contrast_of, endpoint, is_read, step_of
 from refjs.conform.reports.failures import of_vectors
 from refjs.conform.reports.identity import GENERIC_CODES, Symptom, symptom_of
 from refjs.conform.reports.passes import Passes
@@ -38,11 +38,13 @@ CONTAINS: Final = "same symptom, and the test contains a simpler failing test"
 SAME_TRIGGER: Final = "the test contains a minimal failing trace"
 SAME_RELEASES: Final = "same rule, and the same nats-server releases fail it"
 SAME_CREATION: Final = "both tests show a wrong creation time"
+SAME_FLOOR: Final = "both tests show a wrong ack floor of a new consumer"
 SAME_STACK: Final = "same stack trace"
 CONSEQUENCE: Final = "occurs only together with the main failure"
 
 _NOT_FOUND: Final = frozenset({"404", "408", "10014", "10037", "10059", "10071"})
 """Errors that describe the state of the server. They say nothing about how it got into that state."""
+_CREATES_CONSUMER: Final = ("CONSUMER.CREATE", "CONSUMER.DURABLE.CREATE")
 _STACK_LINES: Final = 3
 _VARYING: Final = re.compile(r"0x[0-9a-f]+\??|goroutine \d+")
 """Matches the parts of a stack trace that differ between two crashes with one cause."""
@@ -53,7 +55,7 @@ _NUMBER: Final = re.compile(r"\d+")
 class _Node:
     """A failure, its derived properties, and its link in the union-find structure."""
 
-    def __init__(self, failure: Deviation, position: int) -> None:
+    def __init__(self, failure: Deviation, position: int, release: str) -> None:
         self.failure = failure
         self.position = position
         self.symptom = symptom_of(failure)
@@ -61,6 +63,8 @@ class _Node:
         main_rules = failure.test.requirements if failure.test else () if failure.guessed else failure.rules
         self.rule = main_rules[0] if main_rules else ""
         self.evidence = ""
+        self.fix = last_failing(failure.vector, release)
+        """Identifies the nats-server releases that fixed the failure. A root holds the value for its whole group."""
         self._parent = self
 
     @cached_property
@@ -92,11 +96,15 @@ class _Node:
             node._parent = node = node._parent._parent  # noqa: SLF001 (the same class)
         return node
 
-    def join(self, other: _Node, evidence: str) -> None:
-        """Move this node's group into the group of ``other``."""
-        if self.root is not other.root:
-            self.root._parent = other.root  # noqa: SLF001 (the same class)
+    def join(self, other: _Node, evidence: str) -> bool:
+        """Move this node's group into the group of ``other``. Return False if different releases fixed the groups."""
+        own, target = self.root, other.root
+        if own.fix and target.fix and own.fix != target.fix:
+            return False
+        if own is not target:
+            own._parent, target.fix = target, target.fix or own.fix  # noqa: SLF001 (the same class)
             self.evidence, other.evidence = self.evidence or evidence, other.evidence or evidence
+        return True
 
 
 def deviations_of(report: Report, cases: Mapping[str, Case]) -> list[Deviation]:
@@ -104,18 +112,28 @@ def deviations_of(report: Report, cases: Mapping[str, Case]) -> list[Deviation]:
     return findings_of(of_vectors(report, cases), Passes(report))
 
 
-def findings_of(failures: Sequence[Deviation], passes: Passes | None = None) -> list[Deviation]:
+def findings_of(failures: Sequence[Deviation], passes: Passes | None = None, *, by_fix: bool = True) -> list[Deviation]:
     """Group ``failures`` into findings, and return the finding to fix first at the front.
 
-    The failures of one test must be in the order in which they occurred.
+    The failures of one test must be in the order in which they occurred. With ``by_fix``, the known bugs of a
+    nats-server release stay apart if different releases fixed them.
     """
-    nodes = [_Node(failure, position) for position, failure in enumerate(failures)]
+    release = passes.version if passes is not None and by_fix else ""
+    nodes = [_Node(failure, position, release) for position, failure in enumerate(failures)]
     _join_equal(nodes, lambda node: node.failure.id, SAME_ID)
     harmful = [node for node in nodes if node.failure.imitation is None and not node.failure.missing]
     _link_tests(harmful, passes or Passes(None))
     consequences = _attach_consequences(harmful)
     groups = _grouped(nodes, lambda node: id(node.root))
-    return by_urgency([_finding(group, consequences) for group in groups])
+    return by_urgency(_with_unique_ids([_finding(group, consequences) for group in groups]))
+
+
+def _with_unique_ids(findings: Sequence[Deviation]) -> Iterator[Deviation]:
+    """Add the vector to the IDs that several findings share. A baseline accepts that form too."""
+    uses = Counter(each.id for each in findings)
+    for finding in findings:
+        vector = next(each.vector for each in finding.failures if each.id == finding.id)
+        yield finding if uses[finding.id] == 1 else replace(finding, id=f"{finding.id}@{vector or 'trace'}")
 
 
 def with_crashes_merged(findings: Iterable[Deviation]) -> list[Deviation]:
@@ -132,10 +150,13 @@ def with_crashes_merged(findings: Iterable[Deviation]) -> list[Deviation]:
 
 
 def by_urgency(findings: Iterable[Deviation]) -> list[Deviation]:
-    """Sort findings by feature level, then crashes first, then by severity and by the number of failed tests."""
-    return sorted(
-        findings, key=lambda each: (levels.rank(each), not each.fatal, ORDER[each.severity], -each.explains, each.id)
-    )
+    """Put security findings first. Then sort by level, crashes first, by severity and by the number of failed tests."""
+
+    def urgency(each: Deviation) -> tuple[object, ...]:
+        is_security = each.severity is Severity.SECURITY
+        return not is_security, levels.rank(each), not each.fatal, ORDER[each.severity], -each.explains, each.id
+
+    return sorted(findings, key=urgency)
 
 
 def _grouped(nodes: Iterable[_Node], key: Callable[[_Node], Hashable]) -> list[list[_Node]]:
@@ -148,9 +169,11 @@ def _grouped(nodes: Iterable[_Node], key: Callable[[_Node], Hashable]) -> list[l
 
 
 def _join_equal(nodes: Iterable[_Node], key: Callable[[_Node], Hashable], evidence: str) -> None:
-    for first, *others in _grouped(nodes, key):
-        for node in others:
-            node.join(first, evidence)
+    for group in _grouped(nodes, key):
+        firsts: list[_Node] = []
+        for node in group:
+            if not any(node.join(first, evidence) for first in firsts):
+                firsts.append(node)
 
 
 # ---------------------------------------------------------------------------------- evidence across several tests
@@ -161,6 +184,8 @@ def _link_tests(nodes: Sequence[_Node], passes: Passes) -> None:
     _join_equal(specific, lambda node: (node.rule, node.check) if node.rule else None, SAME_RULE)
     _join_equal(nodes, _wrong_error, SAME_ERROR)
     _join_equal(nodes, _wrong_creation_time, SAME_CREATION)
+    misplaced = {node.test for node in nodes if node.symptom.field.startswith("delivered.")}
+    _join_equal((node for node in nodes if node.test not in misplaced), _wrong_initial_floor, SAME_FLOOR)
     _join_equal(specific, lambda node: _never_right(node, passes), NEVER_RIGHT)
     for alike in _grouped(nodes, lambda node: node.symptom if node.symptom.field else node.check):
         _link_to_simpler(alike, passes)
@@ -188,6 +213,19 @@ def _wrong_creation_time(node: _Node) -> Hashable:
     return node.symptom if (node.symptom.field, node.symptom.kind) == ("created", Kind.TIMING) else None
 
 
+def _wrong_initial_floor(node: _Node) -> Hashable:
+    """Return a key for failures in the ack floor of a new consumer.
+
+    Many settings move the start position. If that position is right, none of them explains a wrong ack floor.
+    """
+    step = step_of(node.failure)
+    if step is None or not node.symptom.field.startswith("ack_floor."):
+        return None
+    changes = [endpoint(each) for each in node.failure.earlier if each.at <= step.at and not is_read(each)]
+    is_new = changes and changes[-1] in _CREATES_CONSUMER and {"ack", "CONSUMER.MSG.NEXT"}.isdisjoint(changes)
+    return node.symptom if is_new else None
+
+
 def _never_right(node: _Node, passes: Passes) -> Hashable:
     """Return a key for failures that miss a field, error code or protocol line that no passed vector received."""
     symptom = node.symptom
@@ -212,8 +250,8 @@ def _link_to_simpler(alike: Sequence[_Node], passes: Passes) -> None:
     simpler: list[tuple[_Node, bool]] = []
     for node in sorted((each for each in alike if each.failure.earlier), key=lambda each: each.simplicity):
         for other, any_value in reversed(simpler):
-            if (other.kinds <= node.kinds) if any_value else (other.settings and other.settings <= node.settings):
-                node.join(other, CONTAINS)
+            contains = other.kinds <= node.kinds if any_value else other.settings and other.settings <= node.settings
+            if contains and node.join(other, CONTAINS):
                 break
         else:
             simpler.append((node, len(alike) > 1 and not passes.received(_token(node), node.kinds)))
@@ -233,8 +271,8 @@ def _link_to_minimal(firsts: Sequence[_Node]) -> None:
                 and other.settings <= node.settings
                 and _object_of(other) == _object_of(node)
             )
-            if other is not node and _validates(node) == _validates(other) and (same_rule or same_values):
-                node.join(other, SAME_TRIGGER)
+            is_alike = other is not node and _validates(node) == _validates(other) and (same_rule or same_values)
+            if is_alike and node.join(other, SAME_TRIGGER):
                 break
 
 
@@ -266,10 +304,10 @@ def _attach_consequences(nodes: Sequence[_Node]) -> set[int]:
             if groups[other][0].root is group[0].root or not own.keys() <= firsts[other].keys():
                 continue
             spread = 0 if simplest[other] in own else len(rules_of[other]) + ("" in rules_of[other])
-            if all(_follows(node, firsts[other][test], spread) for test, node in own.items()):
+            follows = all(_follows(node, firsts[other][test], spread) for test, node in own.items())
+            if follows and group[0].join(groups[other][0], CONSEQUENCE):
                 for node in group:
                     node.evidence = CONSEQUENCE
-                group[0].join(groups[other][0], CONSEQUENCE)
                 attached |= {node.position for node in group}
                 break
     return attached
@@ -315,9 +353,8 @@ def _finding(group: Sequence[_Node], consequences: set[int]) -> Deviation:
     tests = {node.test: node.failure.explains for node in group}
     others = (replace(node.failure, evidence=node.evidence) for node in group if node is not shown)
     return replace(
-        shown.failure,
+        rules.with_cited_rules(shown.failure),
         id=named.failure.id,
-        rules=shown.failure.rules if shown.failure.guessed else rules.own_rules(shown.failure),
         severity=min((node.failure.severity for node in new or group), key=ORDER.__getitem__),
         explains=sum(tests.values()),
         seconds=min(node.failure.seconds for node in group),
@@ -340,4 +377,11 @@ def _clarity(node: _Node) -> tuple[object, ...]:
     failure = node.failure
     rank = levels.rank(failure) if failure.trace is None else ()
     about_rule = bool(node.rule) and rules.names_symptom(node.rule, failure)
-    return rank, not about_rule, node.simplicity[:2], ORDER[failure.severity], node.position
+    return (
+        failure.severity is not Severity.SECURITY,
+        rank,
+        not about_rule,
+        node.simplicity[:2],
+        ORDER[failure.severity],
+        node.position,
+    )

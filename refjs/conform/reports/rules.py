@@ -9,6 +9,8 @@ from collections.abc import Mapping, Sequence
 from functools import cache
 from typing import Final
 
+from msgspec.structs import replace
+
 from refjs.conform import catalogue
 from refjs.conform.catalogue import CatalogueError, Requirement
 from refjs.conform.deviation import Deviation
@@ -42,11 +44,28 @@ def names_symptom(rule: str, failure: Deviation) -> bool:
     return not _words().get(rule, frozenset()).isdisjoint(_symptom_words(failure))
 
 
-def own_rules(failure: Deviation) -> list[str]:
-    """Return the rules of the failed test. The main rule is first, unless it is unrelated to the failure."""
-    if not failure.rules or is_related(failure.rules[0], failure):
-        return list(failure.rules)
-    return sorted(failure.rules, key=lambda rule: not names_symptom(rule, failure))
+def with_cited_rules(failure: Deviation) -> Deviation:
+    """Return ``failure`` with the rules that its finding cites, of which the most likely is first.
+
+    A vector keeps its main rule unless that rule is unrelated. A trace is compared in every field, so it can fail for
+    reasons that its case is not about. Its rule is therefore a guess unless the rule mentions the wrong field, the
+    error code or the failed request.
+    """
+    if failure.guessed or not failure.rules:
+        return failure
+    is_strict = failure.test is None and bool(_symptom_words(failure)) and not _names_request(failure.rules[0], failure)
+    if not is_strict and is_related(failure.rules[0], failure):
+        return failure
+    ranked = sorted(failure.rules, key=lambda rule: not names_symptom(rule, failure))
+    if not is_strict or names_symptom(ranked[0], failure):
+        return replace(failure, rules=ranked)
+    return replace(failure, rules=list(dict.fromkeys([*closest_rules(failure), *ranked])), guessed=True, title="")
+
+
+def _names_request(rule: str, failure: Deviation) -> bool:
+    """Return whether a rule mentions the failed request. Creates and info requests are too common to count."""
+    _, dot, operation = symptom_of(failure).request.rpartition(".")
+    return bool(dot) and operation.lower() in _words().get(rule, frozenset())
 
 
 def is_related(rule: str, failure: Deviation) -> bool:

@@ -9,10 +9,14 @@ import re
 from typing import Final
 
 from refjs.conform.deviation import Deviation, Severity
+from refjs.conform.interpreter import NOTHING_RECEIVED
+from refjs.conform.levels import Level, needed_by_vector
 from refjs.conform.reports.contrast import Contrast, Kind, code_of, contrast_of, endpoint, step_of
 from refjs.conform.traces.trace import Restart
+from refjs.conform.vector import Expect, Pub, Vector
 
 MEANINGS: Final = {
+    Severity.SECURITY: "breaks access control",
     Severity.DATA: "loses or corrupts data",
     Severity.CLIENTS: "breaks official clients",
     Severity.APPLICATION: "may matter to an application",
@@ -23,6 +27,8 @@ ORDER: Final = {severity: number for number, severity in enumerate(Severity)}
 _READ_CODES: Final = frozenset({"10014", "10037", "10039", "10058", "10059", "10071", "10076", "10164"})
 """The API error codes on which a client's own logic branches, for example to detect a conflict."""
 _EXPECTED_LINE: Final = re.compile(r'(?:"|\{"\$regex": "|text matching )(-ERR|INFO)')
+_REFUSAL: Final = re.compile(r"-ERR .(Authorization|Authentication|Permissions) ")
+_DELIVERY: Final = re.compile(r'"H?MSG (\S+)')
 _STATUS_DIGITS: Final = 3
 _MESSAGE_NOT_FOUND: Final = frozenset({"10037", "404"})
 _NOT_FOUND: Final = frozenset({"10014", "10059"})
@@ -50,9 +56,37 @@ def severity_of(failure: Deviation) -> Severity:
     if failure.missing or failure.fatal:
         return Severity.CLIENTS
     contrast, request = contrast_of(failure), endpoint(step_of(failure))
+    if _grants_too_much(failure, contrast):
+        return Severity.SECURITY
     if _loses_data(failure, contrast, request):
         return Severity.DATA
     return Severity.CLIENTS if _breaks_clients(failure, contrast) else Severity.APPLICATION
+
+
+def _grants_too_much(failure: Deviation, contrast: Contrast) -> bool:
+    """Return whether a vector about logins, permissions or accounts saw no refusal, or saw a forbidden message."""
+    vector, actual = failure.test, str(failure.came)
+    if vector is None or Level.AUTHENTICATION not in needed_by_vector(vector):
+        return False
+    if contrast.kind is Kind.CLOSED or "-ERR" in actual:
+        return False
+    if failure.place == "(recv)":
+        subjects = [found[1] for each in (failure.expected, actual) if (found := _DELIVERY.match(str(each)))]
+        return _REFUSAL.search(str(failure.expected)) is not None or len(set(subjects)) > 1
+    if failure.place == "(closed)" or contrast.kind is Kind.TOO_MANY:
+        return actual != str([NOTHING_RECEIVED])
+    # In a queue group, a forbidden message shows as a delivery to the wrong member.
+    if contrast.members == ("sub",):
+        return True
+    return contrast.members == ("text",) and actual in _undeliverable_payloads(vector)
+
+
+def _undeliverable_payloads(vector: Vector) -> set[str]:
+    """Return the payloads that a vector publishes, but expects no subscriber to receive."""
+    expected = [each.text for step in vector.flat_steps if isinstance(step, Expect) for each in step.messages]
+    return {
+        step.text for step in vector.flat_steps if isinstance(step, Pub) and step.text and step.text not in expected
+    }
 
 
 def _loses_data(failure: Deviation, contrast: Contrast, request: str) -> bool:
