@@ -339,7 +339,8 @@ def test_a_missing_second_info_does_not_break_clients() -> None:
     """No client waits for it. The sentence describes the expected line in words, not as a JSON pattern."""
     [finding] = deviations_of(disguised(["PRO-INF-006/1"], Change(replacing(rb"\AINFO .*connect_info.*\n", b""))), {})
     assert finding.severity is Severity.APPLICATION
-    assert sentence(finding).startswith("The server sent nothing. It should have sent text matching INFO")
+    assert sentence(finding).startswith("After the input `CONNECT ")
+    assert "the server sent nothing. It should have sent text matching INFO" in sentence(finding)
 
 
 def test_a_crash_comes_first_in_its_level() -> None:
@@ -368,7 +369,7 @@ def test_steps_and_settings_are_in_plain_words() -> None:
     failure = failure_of(script.trace(), _state(messages=0))
     assert steps_in_words(failure) == [
         "Create stream S in memory with max_age 90 s.",
-        "Publish `x` to a with Nats-Msg-Id: 1.",
+        "Publish `x` to test.a with Nats-Msg-Id: 1.",
         "Wait 515 ms.",
         "Get the info of stream S.",
     ]

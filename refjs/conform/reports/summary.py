@@ -7,7 +7,7 @@ import re
 from contextlib import suppress
 from typing import Final
 
-from refjs.conform.deviation import Deviation
+from refjs.conform.deviation import Deviation, Severity
 from refjs.conform.differences import example, from_base64
 from refjs.conform.imitation import Imitation
 from refjs.conform.interpreter import NOTHING_RECEIVED
@@ -15,6 +15,7 @@ from refjs.conform.matching import Json
 from refjs.conform.owned.server import HUNG
 from refjs.conform.report import counted
 from refjs.conform.reports.contrast import MOMENT, Contrast, Kind, contrast_of, endpoint, error_of, is_read, step_of
+from refjs.conform.reports.situation import last_input, relies_on_default_echo
 from refjs.conform.reports.steps import capitalised, name_of_step, plain, shown
 from refjs.conform.traces.compare import body_of
 from refjs.conform.traces.trace import Ack, Request, Restart, Step, Subscribe
@@ -56,8 +57,13 @@ def sentence(failure: Deviation) -> str:
     if failure.imitation is Imitation.JSON_LAYOUT or contrast.kind is Kind.ORDER:
         return f"The response to {name_of_step(step)} has other JSON spacing or field order than in nats-server."
     text = _of_fields(failure, step, contrast) if contrast.members else _of_outcome(failure, step, contrast)
-    change = _last_change(failure, step)
-    return plain(capitalised(f"after {change}, {text}" if change else text))
+    change = last_input(failure) if failure.place.startswith("(") and step is None else _last_change(failure, step)
+    text = capitalised(f"after {change}, {text}" if change else text)
+    if contrast.kind is Kind.NO_ANSWER and relies_on_default_echo(failure):
+        text += " The same connection published it, and its CONNECT omitted `echo`, which defaults to true."
+    if failure.severity is Severity.SECURITY:
+        text = f'Access control failed the test "{failure.title}". {text}'
+    return plain(text)
 
 
 def title_of(failure: Deviation) -> str:
@@ -93,7 +99,7 @@ def _is_plain_publish(step: Step) -> bool:
 
 def _of_outcome(failure: Deviation, step: Step | None, contrast: Contrast) -> str:
     """Describe a difference that concerns a whole message or the connection."""
-    who, expected, actual = name_of_step(step), contrast.expected, contrast.actual
+    who, expected, actual = _name(step), contrast.expected, contrast.actual
     match contrast.kind:
         case Kind.CLOSED if step is not None or failure.lane == "-ERR":
             return _closed(failure, step)
@@ -200,7 +206,14 @@ def _of_timing(failure: Deviation, step: Step | None, field: str) -> str:
 
 
 def _location(step: Step | None) -> str:
-    return f"the message for {name_of_step(step)}" if _receives(step) else f"the response to {name_of_step(step)}"
+    return f"the message for {_name(step)}" if _receives(step) else f"the response to {name_of_step(step)}"
+
+
+def _name(step: Step | None) -> str:
+    """Return a noun phrase for a step, which for a subscriber includes the subject and the queue group."""
+    if not isinstance(step, Subscribe):
+        return name_of_step(step)
+    return f"a subscriber to {step.subject}" + (f" in queue group {step.queue}" if step.queue else "")
 
 
 def _receives(step: Step | None) -> bool:
