@@ -78,6 +78,8 @@ def print_report(console: Console, report: Report, card: Scorecard, *, verbose: 
     if card.missing:
         advice = "If that is intended, pass --level with only the levels that it has."
         console.print(f"The server lacks {', '.join(card.missing)}. {advice}", soft_wrap=True)
+    for note in card.notes:
+        console.print(printable(note), soft_wrap=True)
     if report.profile.clustered and "jetstream" in report.profile.features:
         console.print("Generated cases and random traces need a standalone server, so none ran.", soft_wrap=True)
     if report.leftovers:

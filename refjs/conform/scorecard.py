@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from enum import StrEnum, unique
 from typing import Final, NamedTuple
 from xml.etree import ElementTree as ET
@@ -74,6 +74,8 @@ class Scorecard(NamedTuple):
 
     server: str
     rows: Sequence[Row]
+    notes: Sequence[str] = ()
+    """What was tried for a level that the server may lack only because of its configuration."""
 
     @property
     def percent(self) -> int:
@@ -108,18 +110,19 @@ class Scorecard(NamedTuple):
 
     def as_markdown(self) -> str:
         """Return the scorecard as a Markdown section."""
-        server = _MARKUP.sub(r"\\\g<0>", printable(self.server))
+        server = _escaped(self.server)
         lines = [
             [name.capitalize() for name in _COLUMNS],
             ["---"] * 2 + ["---:"] * 4,
             *(row.cells for row in self.rows),
         ]
         table = "".join(f"| {' | '.join(cells)} |\n" for cells in lines)
-        return f"## {_LABEL}\n\nServer: {server}\n\n{table}\n{self.summary}\n"
+        notes = "".join(f"\n{_escaped(note)}\n" for note in self.notes)
+        return f"## {_LABEL}\n\nServer: {server}\n\n{table}\n{self.summary}\n{notes}"
 
     def as_json(self) -> dict[str, Json]:
         """Return the scorecard for the JSON report."""
-        return {"percent": self.percent, "levels": [row._asdict() for row in self.rows]}
+        return {"percent": self.percent, "levels": [row._asdict() for row in self.rows], "notes": list(self.notes)}
 
     def as_badge(self) -> str:
         """Return a self-contained SVG badge with the number of passed levels and the score."""
@@ -155,7 +158,24 @@ def scorecard_of(report: Report, findings: Iterable[Deviation], wanted: Collecti
     ]
     version, checked_as = report.profile.version, report.profile.checked_as
     checked = "" if version == checked_as else f", checked as nats-server {checked_as}"
-    return Scorecard(f"{report.target}, version {version}{checked}", rows)
+    return Scorecard(f"{report.target}, version {version}{checked}", rows, list(_notes(report)))
+
+
+def _notes(report: Report) -> Iterator[str]:
+    """Describe the cluster that the suite configured, if that cluster did not form."""
+    for outcome in report.outcomes:
+        vector, failure = outcome.entry.vector, outcome.failure
+        if failure and outcome.entry.area == BASICS and vector.servers and not report.profile.clustered:
+            yield (
+                f"To test clustering, the suite started {len(vector.servers)} servers. Each had a cluster block with"
+                f" the settings name, host, port and routes. The vector {vector.id} expected {failure.expected}, but"
+                f" got {failure.actual.rstrip('.')}. If the server needs other settings, such as listen, use an"
+                " adapter."
+            )
+
+
+def _escaped(text: str) -> str:
+    return _MARKUP.sub(r"\\\g<0>", printable(text))
 
 
 def _row(level: Level, outcomes: Sequence[Outcome], findings: int, *, is_wanted: bool) -> Row:

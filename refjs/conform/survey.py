@@ -146,7 +146,7 @@ class Survey:
         if lacks:
             self.absent.add(level)
         if is_accepted:
-            outcome = Outcome(entry, Verdict.SKIPPED, f"{NO_LEVEL}{level}")
+            outcome = Outcome(entry, Verdict.SKIPPED, f"{NO_LEVEL}{level}", outcome.failure, outcome.transcript)
         self._outcomes[entry.vector.id] = outcome
 
     def completed(self, report: Report, decided: Iterable[Outcome]) -> Report:

@@ -67,7 +67,7 @@ def of_outcome(outcome: Outcome, case: Case | None = None, *, is_served: Callabl
 
 def _served(outcome: Outcome) -> Iterator[str]:
     """Yield the features for which a vector got a response."""
-    if outcome.failure is None and outcome.reason:  # The vector was skipped.
+    if not outcome.failures and outcome.reason:  # The vector was skipped.
         return
     steps = steps_of(outcome.entry.vector)
     if not outcome.failures or outcome.failures[-1].lets_go_on:

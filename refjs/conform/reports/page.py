@@ -13,7 +13,7 @@ from itertools import groupby
 from pathlib import Path
 from typing import Final
 
-from refjs.conform.deviation import Deviation
+from refjs.conform.deviation import Deviation, Severity
 from refjs.conform.levels import level_of
 from refjs.conform.matching import Json
 from refjs.conform.report import counted, skipped_by_reason
@@ -56,6 +56,10 @@ def _level_of(finding: Deviation) -> str:
     return level_of(finding).value.replace("-", " ")
 
 
+def _section_of(finding: Deviation) -> str:
+    return "security" if finding.severity is Severity.SECURITY else _level_of(finding)
+
+
 _FILTERS: Final[Mapping[str, Callable[[Deviation], str]]] = {
     "level": _level_of,
     "severity": lambda finding: MEANINGS[finding.severity],
@@ -70,7 +74,7 @@ def as_page(judged: Judgement, scripts: Mapping[str, Scripts]) -> str:
         "Differences that no official client acts on": judged.tolerated,
         "Excused by the baseline": judged.excused,
     }
-    sections = [(capitalised(level), list(found)) for level, found in groupby(judged.new, _level_of)]
+    sections = [(capitalised(level), list(found)) for level, found in groupby(judged.new, _section_of)]
     sections += [(heading, list(found)) for heading, found in others.items() if found]
     findings = [each for _, found in sections for each in found]
     body = [
@@ -78,7 +82,8 @@ def as_page(judged: Judgement, scripts: Mapping[str, Scripts]) -> str:
         f"<p class=lead>{_lead(judged)}</p>",
     ]
     body += [f"<p class=error>{_text(each['sentence'])} The results are incomplete.</p>" for each in judged.errors]
-    body += () if judged.card is None else [_table(judged.card)]
+    if judged.card is not None:
+        body += [_table(judged.card), *(f"<p>{_with_code(note)}</p>" for note in judged.card.notes)]
     body += _filters(findings) if len(findings) > 1 else ()
     for heading, found in sections:
         body.append(f"<section><h2>{heading}</h2>")
@@ -94,7 +99,7 @@ def as_page(judged: Judgement, scripts: Mapping[str, Scripts]) -> str:
 def _lead(judged: Judgement) -> str:
     text = f"{counted(len(judged.new), 'deviation')} from the expected behaviour." if judged.new else "No deviations."
     if len(judged.new) > 1:
-        text += " They are ordered by level and severity, so fix the first one first."
+        text += " They are ordered by urgency, so fix the first one first."
     if judged.card is not None:
         text += f" {judged.card.summary}"
     if judged.untried or (judged.verdicts is not None and judged.verdicts.count(Verdict.SKIPPED)):
