@@ -80,7 +80,7 @@ def needed_by_vector(vector: Vector) -> frozenset[Level]:
 def needed_by_trace(played: Trace) -> frozenset[Level]:
     """Return the levels that a server must have for a trace to apply."""
     accounts = {Level.AUTHENTICATION for setup in trace.setups_of(played) if setup.accounts}
-    return frozenset({Level.STREAMS, *accounts, *_of_requests(_requests(played))})
+    return frozenset({Level.CORE, *accounts, *_of_requests(_requests(played))})
 
 
 def level_of_vector(vector: Vector) -> Level:

@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 import msgspec
 
 from refjs.conform.frames import bytes_of
+from refjs.conform.generator.draft import Option
 from refjs.conform.levels import Level, highest, is_exclusive, needed_by_trace
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case
@@ -34,9 +35,24 @@ class Selection(NamedTuple):
     """The kinds of subscription that do not work on the server, as keys of ``SUBSCRIPTIONS``."""
 
     @property
+    def has_streams(self) -> bool:
+        """Whether a level of JetStream is selected."""
+        return Level.STREAMS not in self.unusable and bool((self.wanted or set(Level)) - self.unusable - _NOT_GENERATED)
+
+    @property
+    def _has_core(self) -> bool:
+        return Level.CORE not in self.unusable and not self.avoided and (not self.wanted or Level.CORE in self.wanted)
+
+    @property
     def is_empty(self) -> bool:
-        """Whether no generated test is selected."""
-        return Level.STREAMS in self.unusable or not (self.wanted or set(Level)) - self.unusable - _NOT_GENERATED
+        """Whether no generated case and no random trace is selected."""
+        return not self.has_streams and not self._has_core
+
+    def lacking_options(self) -> Mapping[str, bool]:
+        """Return the options that random traces must or must not have on this server."""
+        fixed: dict[str, bool] = {} if self._has_core else {Option.JETSTREAM: True, Option.CORE: False}
+        fixed |= {} if self.has_streams else {Option.JETSTREAM: False}
+        return fixed | ({Option.HEADERS: False} if Level.HEADERS in self.unusable else {})
 
     def includes(self, trace: Trace) -> bool:
         """Return whether ``trace`` is selected."""
@@ -59,7 +75,7 @@ class Selection(NamedTuple):
         banned = self.unusable | unwanted
         for case in cases:
             steps = [kept for step in case.trace.steps if (kept := _without(step, banned)) is not None]
-            trace = Trace(steps=steps, end=case.trace.end)
+            trace = case.trace if steps == case.trace.steps else Trace(steps=steps, end=case.trace.end)
             if self._is_avoided(trace):
                 trace = Trace(steps=[step for step in steps if not isinstance(step, Subscribe)], end=trace.end)
             yield case._replace(trace=trace)

@@ -8,11 +8,12 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Sequence
-from typing import Final, NamedTuple, assert_never
+from typing import Final, NamedTuple
 
 import msgspec
 
 from refjs.conform.matching import Json
+from refjs.conform.reports.steps import transfer_in_words
 from refjs.conform.traces.compare import Mismatch, Observations, body_of
 from refjs.conform.traces.trace import MARK, Ack, Confirm, Request, Restart, Step, Subscribe, Trace, Unsubscribe
 from refjs.subject.grammar import matches
@@ -170,7 +171,7 @@ def step_in_words(step: Step) -> str:
         case Restart():
             words = "restart the server"
         case _:
-            assert_never(step)
+            words = transfer_in_words(step)
     return clipped(plain(words).strip())
 
 

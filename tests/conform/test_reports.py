@@ -31,7 +31,8 @@ from refjs.conform.reports import failures, output, scripts
 from refjs.conform.reports.as_vector import as_vector
 from refjs.conform.reports.attribution import ORIGINAL_PHRASES
 from refjs.conform.reports.steps import steps_in_words
-from refjs.conform.traces.play import LOST, play
+from refjs.conform.traces.play import play
+from refjs.conform.traces.player import LOST
 from refjs.conform.traces.trace import Request, Restart, Trace
 from refjs.testing import InProcessServer
 from refjs.types.profile import DEFAULT

@@ -9,7 +9,8 @@ from refjs.conform.inprocess import EPOCH, BrokerLink
 from refjs.conform.matching import Json
 from refjs.conform.traces.compare import Observations
 from refjs.conform.traces.normalize import said
-from refjs.conform.traces.play import Recording, play
+from refjs.conform.traces.play import play
+from refjs.conform.traces.player import Recording
 from refjs.conform.traces.replay import find, shifted_earlier
 from refjs.conform.traces.trace import Trace
 from refjs.engine.options import BrokerOptions

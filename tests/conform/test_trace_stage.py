@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from refjs.broker.broker import Broker
 from refjs.conform.inprocess import EPOCH, BrokerLink
-from refjs.conform.traces.lockstep import Pace
+from refjs.conform.traces.lockstep import Pace, Patience
 from refjs.conform.traces.stage import Stage
 from refjs.engine.options import BrokerOptions
 from refjs.types.units import HOUR
@@ -17,7 +17,7 @@ def test_clearing_removes_the_streams_of_traces_that_are_still_played() -> None:
     assert broker.jetstream is not None
     streams = broker.jetstream.streams["$G"].hosts
     stage = Stage(BrokerLink(broker))
-    stage.begin(Pace(Scenario().trace(), "trace0", {}, HOUR, HOUR))
+    stage.begin(Pace(Scenario().trace(), "trace0", {}, Patience(HOUR, HOUR)))
     for _ in range(10):
         assert not stage.turn(), "the trace waits for an hour"
     assert [*streams] == ["trace0S"]

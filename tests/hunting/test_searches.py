@@ -17,7 +17,7 @@ from refjs.conform.hunting.scheduler import Scheduler
 from refjs.conform.hunting.scripts import Need, need_of
 from refjs.conform.hunting.triage import Triage
 from refjs.conform.owned import OwnedServer
-from refjs.conform.traces.play import Heard, Recording
+from refjs.conform.traces.player import Heard, Recording
 from refjs.conform.traces.trace import Request, Restart, Step, Trace
 from refjs.types.units import SECOND
 from refjs.wire.client import MsgReceived

@@ -100,6 +100,11 @@ def _has_negative_limit(step: Step) -> bool:
     )
 
 
+def level_of_name(name: str) -> int:
+    """Return the API level that introduced a field or a header."""
+    return _LEVELS.get(name, 0)
+
+
 def needed_level(trace: Trace) -> int:
     """Return the lowest API level that supports every feature that ``trace`` uses."""
     requests = (step for step in trace.steps if isinstance(step, Request))

@@ -36,8 +36,8 @@ examples:
   refjs conform hunt --start 'nats-server -js -p {port} -sd {store}' --budget 10m --html found.html
   refjs conform hunt nats://127.0.0.1:4222 --as 2.12 --baseline excused.json
 
-A hunt detects the server's levels, and runs their vectors, then
-thousands of generated cases, then random traces.
+A hunt detects the server's levels and runs their vectors. It then plays
+random traces for most of the time, and generated cases for the rest.
 It uses only uniquely named streams, and deletes them afterwards.
 
 exit codes:
@@ -71,6 +71,7 @@ def add_parser(subparsers: SubParsers) -> None:
     )
     seed = "the seed for random traces (default: %(default)s)"
     parser.add_argument("--seed", type=whole_number(-MAX_SEED, MAX_SEED), default=1, metavar="S", help=seed)
+    parser.add_argument("--random-only", action="store_true", help="play no vectors and no generated cases")
     add_report_flags(parser)
     add_shared_flags(parser)
 
@@ -110,7 +111,7 @@ def run(args: argparse.Namespace, console: Console) -> int:
         progress.update(description=f"{activity}, {counted(len(hunt.deviations), 'deviation')} so far")
 
     hunt = Hunt(url=args.url or "", command=args.start or "", release=args.release or "", seed=args.seed, report=report)
-    hunt.levels, hunt.strict = args.level, args.strict
+    hunt.levels, hunt.strict, hunt.random_only = args.level, args.strict, args.random_only
     try:
         with progress:
             hunt.run(args.budget)
@@ -126,5 +127,6 @@ def run(args: argparse.Namespace, console: Console) -> int:
     except Exception as error:  # noqa: BLE001 (the results so far must survive any bug)
         hunt.results.errors.append(InternalError.of("hunting", error))
     code = write_reports(args, hunt.results, console, confirmed)
-    console.print(f"Ran {counted(hunt.played, 'trace')} in addition to the vectors.", soft_wrap=True)
+    new = f"{hunt.random:,} of them new random ones"
+    console.print(f"Ran {counted(hunt.played, 'trace')} in addition to the vectors, {new}.", soft_wrap=True)
     return code

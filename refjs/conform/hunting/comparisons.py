@@ -7,6 +7,7 @@ it.
 
 from __future__ import annotations
 
+import re
 import secrets
 import time
 from abc import abstractmethod
@@ -18,10 +19,12 @@ from refjs.conform.hunting.scheduler import FAST, Comparison
 from refjs.conform.hunting.scripts import Need
 from refjs.conform.link import SocketLink, TargetError
 from refjs.conform.owned import OwnedServer, setups
-from refjs.conform.traces.compare import ANY_TIME, compare_as, observe
-from refjs.conform.traces.lockstep import Pace
+from refjs.conform.traces.compare import ANY_TIME, Observations, observe
+from refjs.conform.traces.differences import find_all
+from refjs.conform.traces.lockstep import Pace, Patience
 from refjs.conform.traces.normalize import said
-from refjs.conform.traces.play import LOST, Player, Recording, Restarter, play
+from refjs.conform.traces.play import Restarter, play
+from refjs.conform.traces.player import LOST, Player, Recording
 from refjs.conform.traces.replay import find
 from refjs.conform.traces.run import Finding, try_here
 from refjs.conform.traces.stage import Performer, Stage
@@ -36,10 +39,12 @@ UNSTRETCHED: Final = (1, 1, 1)
 """Traces from files are not slowed down, because ``stretched`` cannot scale some durations, such as message TTLs."""
 RESTARTING: Final = (1, 3, 5)
 """The factors for traces with restarts in a hunt. They are small, because few of those traces depend on timing."""
-_SILENCES: Final = (25 * MILLISECOND, 150 * MILLISECOND, 600 * MILLISECOND)
-"""How long to wait for an unexpected reply after a step that refjs does not answer, for each playback speed."""
-_TIMEOUT: Final = (SECOND, 4 * SECOND, 15 * SECOND)
-"""How long to wait for an expected reply, for each playback speed.
+_PATIENCE: Final = (
+    Patience(silence=25 * MILLISECOND, timeout=SECOND),
+    Patience(silence=150 * MILLISECOND, timeout=4 * SECOND, pause=15 * MILLISECOND),
+    Patience(silence=600 * MILLISECOND, timeout=15 * SECOND, pause=50 * MILLISECOND),
+)
+"""How long a trace in lockstep waits, for each playback speed.
 
 The longest timeout exceeds the 10 s that nats-server waits before it retries a stream source.
 """
@@ -51,18 +56,22 @@ _LATENESS: Final = 40 * MILLISECOND
 
 A difference that is found on an overloaded machine is inconclusive.
 """
-_SHORTEST_LIFE: Final = 4 * SECOND
-"""How long an idle ephemeral consumer is certain to exist, given that the server deletes it after five seconds."""
+_EPHEMERAL_LIFE: Final = 4 * SECOND
+_BATCH_LIFE: Final = 9 * SECOND
+_ACK_WAIT: Final = 28 * SECOND
+"""How long an idle ephemeral consumer, an open batch and a delivery are certain to outlast their default timers."""
 _SLOW: Final = SECOND
 """A trace that has no timed steps finishes within this time unless the server is busy or a reply is missing."""
 _FEWEST: Final = 8
-_AT_A_TURN: Final = 8
+_AT_A_TURN: Final = 3
 """The maximum number of traces to start in one iteration of the scheduler.
 
 Starting a trace takes time, because the trace is first played on refjs to get the expected replies.
 """
 _TIMERS: Final = frozenset({"Nats-Schedule", "Nats-TTL"})
 """The message headers that make the server start a timer of at least one second."""
+_DISTANT: Final = re.compile(r"1h|3600|never|@at 2(100|020)|29 2")
+"""Matches the values of those headers whose timer fires at once or long after the trace."""
 _SHARING: Final = 100
 """The maximum number of traces that are played together, so that one server restart serves all of them."""
 _WAITING: Final = 2 * _SHARING
@@ -90,6 +99,8 @@ class Target(NamedTuple):
     """Whether differences that no official client acts on count as differences."""
     reset: Callable[[], None] | None = None
     """A function that starts the server with an empty store and its default settings."""
+    expect: Callable[[Trace, Profile], Observations] = try_here
+    """A function that returns the replies of refjs to a trace."""
 
     def owning(self, server: OwnedServer) -> Target:
         """Return a copy that can restart and reconfigure ``server``."""
@@ -238,9 +249,18 @@ class _Concurrent(Comparison):
 def is_outlived(trace: Trace, recording: Recording, lane: str) -> bool:
     """Return whether the reply to the request ``lane`` came so late that a server timer may have fired first."""
     heard = recording.lanes.get(lane, [])
-    headers = {name for step in trace.steps if isinstance(step, Request) for name in step.headers}
-    lasts = _SHORTEST_LIFE if _TIMERS.isdisjoint(headers) else SECOND
+    lasts = min((_life_of(step) for step in trace.steps if isinstance(step, Request)), default=_ACK_WAIT)
     return bool(heard) and heard[0].at > lasts
+
+
+def _life_of(step: Request) -> Nanos:
+    """Return how long it takes at least until a timer fires that ``step`` has started."""
+    config = step.json.get("config") if isinstance(step.json, dict) and ".CONSUMER." in step.subject else None
+    if any(not _DISTANT.search(step.headers[name]) for name in _TIMERS & step.headers.keys()):
+        return SECOND
+    if isinstance(config, dict) and not config.get("durable_name") and not config.get("inactive_threshold"):
+        return _EPHEMERAL_LIFE
+    return _BATCH_LIFE if "Nats-Batch-Id" in step.headers or step.lane.endswith("$FI") else _ACK_WAIT
 
 
 @final
@@ -253,16 +273,17 @@ class InSteps(_Concurrent):
         return bool(recording.times) and recording.times[-1] * MILLISECOND > _SLOW
 
     def _prepare(self, trace: Trace, speed: int) -> tuple[Performer, Evaluate]:
-        ours = try_here(trace, self._target.profile)
+        target = self._target
+        ours = target.expect(trace, target.profile)
 
         def evaluate(recording: Recording) -> Finding | None:
             expected, actual = said(ours), said(observe(recording))
-            mismatch = compare_as(self._target.profile, expected, actual, ANY_TIME, strict=self._target.strict)
-            if mismatch is None:
+            found = find_all(trace, target.profile, expected, actual, ANY_TIME, strict=target.strict)
+            if not found:
                 return None
-            return Finding(trace, mismatch, expected, actual, is_outlived(trace, recording, mismatch.lane))
+            return Finding(trace, found[0], expected, actual, is_outlived(trace, recording, found[0].lane), found[1:])
 
-        return Pace(trace, _new_prefix(), ours, _SILENCES[speed], _TIMEOUT[speed]), evaluate
+        return Pace(trace, _new_prefix(), ours, _PATIENCE[speed]), evaluate
 
 
 @final

@@ -1,13 +1,13 @@
 """Runs a hunt, which is a time-limited search for bugs in one server.
 
-A hunt runs the vectors first. It then starts search processes, which play generated cases and random traces: one
-without timers, one with timers and three with restarts. The searches with restarts wait until the first search has
-started all its generated cases, or until 15 % of the budget has passed.
+A hunt runs the vectors first. It then starts search processes, which play random traces and generated cases: one
+without timers, one with timers and three with restarts.
 """
 
 from __future__ import annotations
 
 import time
+from collections import Counter
 from collections.abc import Callable, Sequence
 from dataclasses import field
 from multiprocessing import get_context
@@ -23,7 +23,8 @@ from refjs.conform.check_server import survey_server
 from refjs.conform.corpus import Entry
 from refjs.conform.deviation import Deviation
 from refjs.conform.hunting.scripts import Need, Part
-from refjs.conform.hunting.search import Caught, Done, Fatal, Message, Search, Stopped, Through, Untried, search
+from refjs.conform.hunting.search import Caught, Done, Fatal, Message, Search, Stopped, Untried, search
+from refjs.conform.hunting.triage import Dropped
 from refjs.conform.hunting.verdicts import Operated, check_vectors, portions
 from refjs.conform.internal_error import InternalError, recorded
 from refjs.conform.levels import Level
@@ -42,8 +43,6 @@ from refjs.lazy_dataclass import dataclass
 _SPAWN: Final = get_context("spawn")
 _LEAST: Final = 5.0
 """The minimum time in seconds to search for bugs, even if the test vectors have used up the time budget."""
-_UNINTERRUPTED: Final = 0.15
-"""The fraction of the time budget for which tests that restart the server wait for the faster tests to finish."""
 _GRACE: Final = 20.0
 """A search process is terminated if it overruns its deadline by this number of seconds."""
 
@@ -67,10 +66,15 @@ class Hunt:
     """The levels to test. By default, every level that the server has is tested."""
     strict: bool = False
     """Whether to search for differences that no official client acts on."""
+    random_only: bool = False
+    """Whether to play only random traces, apart from the few vectors that detect the server's levels."""
     results: Results = field(default_factory=Results)
     deviations: list[Deviation] = field(default_factory=list)
     """The findings so far."""
     played: int = 0
+    random: int = 0
+    """The number of random traces. ``played`` also counts generated cases and the runs that confirm and shrink."""
+    _dropped: Counter[Dropped] = field(default_factory=Counter)
     _of_vectors: list[Deviation] = field(default_factory=list)
     _of_traces: list[Deviation] = field(default_factory=list)
     _passes: Passes | None = None
@@ -83,8 +87,6 @@ class Hunt:
     _location: str = ""
     """The URL that the search processes connect to, or an empty string if each process starts its own server."""
     _selection: Selection = field(default_factory=Selection)
-    _is_through: bool = False
-    """Whether the search without timers has started all its generated cases."""
     _is_stopping: bool = False
     _began: float = field(default_factory=time.monotonic)
 
@@ -94,16 +96,19 @@ class Hunt:
     def run(self, seconds: float) -> None:
         """Search for bugs for the given number of seconds. Raise ``TargetError`` if the server is unreachable."""
         entries = self._survey()
-        sample, others = portions(entries, owned=bool(self.command))
-        self._check_vectors(sample, whole=False)
-        self._check_vectors(others, whole=True)
+        if self.random_only:
+            entries = []
+        else:
+            sample, others = portions(entries, owned=bool(self.command))
+            self._check_vectors(sample, whole=False)
+            self._check_vectors(others, whole=True)
         end = max(self._began + seconds, time.monotonic() + _LEAST)
         operated = Operated(self.url, self.command, self.release, entries if self.command else ())
         self._location = at_any_port(self.url) if self.command and operated.apart else self.url
         searches: dict[Connection, BaseProcess] = {}
         try:
             if operated.apart:
-                self._search_at_once(searches, operated, self._began + _UNINTERRUPTED * seconds, end)
+                self._search_at_once(searches, operated, end)
             else:
                 self._search_in_turn(searches, operated, end)
         finally:
@@ -112,7 +117,12 @@ class Hunt:
             self.results.untried += [
                 f"The search {need.description} was stopped before it finished." for need in self._running.values()
             ]
-            if not self.command and not self._selection.is_empty:
+            self.results.untried += [
+                f"The hunt dropped {counted(count, 'difference')} that {reason.value}."
+                for reason, count in self._dropped.items()
+                if count
+            ]
+            if not self.command and self._selection.has_streams:
                 self.results.untried.append("No trace restarted or configured the server, because that needs --start.")
 
     def _stop(self, searches: dict[Connection, BaseProcess]) -> None:
@@ -131,31 +141,23 @@ class Hunt:
         """Detect the server's levels, and return the vectors that remain to be run."""
         survey = survey_server(self.url or None, self.command or None, self.release or None, self.levels)
         entries, decided = survey.split(corpus.read())
-        self._selection = survey.selection
+        self._selection, self.release = survey.selection, survey.profile.checked_as
         self.results.verdicts = survey.completed(Report(public_target(self.url, self.command), survey.profile, []), ())
         self._note_outcomes(decided, whole=False)
         return entries
 
-    def _search_at_once(
-        self, searches: dict[Connection, BaseProcess], operated: Operated, interrupted: float, end: float
-    ) -> None:
-        """Run all search processes in parallel, each on its own server if there is a start command.
-
-        Tests that restart a server begin at the time ``interrupted``, or earlier if all generated cases that just send
-        requests have finished.
-        """
+    def _search_at_once(self, searches: dict[Connection, BaseProcess], operated: Operated, end: float) -> None:
+        """Run all search processes in parallel, each on its own server if there is a start command."""
         self._begin(searches, Need.NOTHING, end)
         self._begin(searches, Need.TIME, end)
         if self.command:
-            self._listen(searches, interrupted, lambda: self._is_through)
             for part in (Part.STOPS, Part.KILLS, Part.SETUPS):
                 self._begin(searches, Need.RESTARTS, end, part)
             while len(operated) and time.monotonic() < end:
                 began = time.monotonic()
                 self._check_operated(operated)
-                now = time.monotonic()
-                # Give the generated test cases as much time as the last batch of restart vectors took.
-                self._listen(searches, now if self._is_through else now + (now - began))
+                # Give the searches as much time as the last batch of restart vectors took.
+                self._listen(searches, 2 * time.monotonic() - began)
         self._listen(searches, end + _GRACE)
 
     def _search_in_turn(self, searches: dict[Connection, BaseProcess], operated: Operated, end: float) -> None:
@@ -224,28 +226,21 @@ class Hunt:
 
     def _begin(self, searches: dict[Connection, BaseProcess], need: Need, end: float, part: Part = Part.ALL) -> None:
         """Start a search in a child process, which sends its findings through a pipe until the time ``end``."""
-        if self._selection.is_empty:
-            self._is_through = True
+        if self._selection.is_empty or (need is not Need.NOTHING and not self._selection.has_streams):
             return
         ours, theirs = _SPAWN.Pipe(duplex=False)
         seconds = end - time.monotonic()
         task = Search(
             need, self._location, self.command, self.release, self.seed, seconds, self._selection, self.strict, part
         )
-        process = _SPAWN.Process(target=search, args=(task, theirs))
+        process = _SPAWN.Process(target=search, args=(task._replace(random_only=self.random_only), theirs))
         process.start()
         theirs.close()
         searches[ours], self._running[ours] = process, need
 
-    def _listen(
-        self, searches: dict[Connection, BaseProcess], until: float, is_enough: Callable[[], bool] = lambda: False
-    ) -> None:
-        """Process the messages that the search processes send.
-
-        This method returns when all search processes have exited, when ``is_enough`` returns True, or when no message
-        arrives by the time ``until``.
-        """
-        while searches and not is_enough():
+    def _listen(self, searches: dict[Connection, BaseProcess], until: float) -> None:
+        """Process the searches' messages, until all searches have exited or no message arrives by ``until``."""
+        while searches:
             described = wait(list(searches), max(until - time.monotonic(), 0))
             if not described:
                 return
@@ -267,8 +262,6 @@ class Hunt:
 
     def _take(self, connection: Connection, message: Message) -> None:
         match message:
-            case Through():
-                self._is_through |= message.need is Need.NOTHING
             case InternalError():
                 self.results.errors.append(message)
             case Stopped():
@@ -288,7 +281,8 @@ class Hunt:
                 self._note_done(message, self._caught.pop(connection, []))
 
     def _note_done(self, done: Done, caught: Sequence[Trace]) -> None:
-        self.played += done.played
+        self.played, self.random = self.played + done.played, self.random + done.random
+        self._dropped.update(done.dropped)
         explains = dict(zip(map(id, caught), done.explains, strict=False))
         self._of_traces = [
             replace(each, explains=explains.get(id(each.trace), each.explains)) for each in self._of_traces

@@ -117,7 +117,9 @@ class Scheduler:
             job = _Job(task, next(task) if findings is None else task.send(findings))
         except StopIteration:
             return
-        self._waiting.extend((job, index) for index in range(len(job.batch.traces)))
+        # A slower run confirms a difference, which goes before shrinking and before new traces.
+        queue = self._waiting.extend if job.batch.speed == FAST else self._waiting.extendleft
+        queue((job, index) for index in range(len(job.batch.traces)))
 
     def running(self) -> Sequence[Trace]:
         """Return the traces that have started and not ended."""

@@ -1,28 +1,26 @@
-"""Supplies the tests for ``refjs conform hunt``: first the generated cases in shuffled order, then random traces."""
+"""Supplies the tests for ``refjs conform hunt``: the generated cases in shuffled order, and random traces."""
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from enum import Enum, unique
-from itertools import combinations, count, islice, zip_longest
+from itertools import count, zip_longest
 from operator import itemgetter
 from random import Random
-from typing import Final
+from typing import Final, final
 
 from refjs.conform.families import FAMILIES, hunted
 from refjs.conform.families.needs import applies_to
-from refjs.conform.hunting.symptoms import features
-from refjs.conform.traces.builder import Case, needs_time
-from refjs.conform.traces.consumer_traces import consumer_trace
-from refjs.conform.traces.restart_traces import restart_trace
-from refjs.conform.traces.stream_traces import depends_on_time, stream_trace
+from refjs.conform.generator.draft import Option
+from refjs.conform.generator.generate import Generated, generate
+from refjs.conform.traces.builder import Case, depends_on_time, needs_time
+from refjs.conform.traces.compare import Observations, observe
+from refjs.conform.traces.run import try_here
 from refjs.conform.traces.trace import Restart, Trace, has_restarts, restarts_of, setups_of
-from refjs.types.profile import DEFAULT, Profile
+from refjs.types.profile import Profile
 
-_GENERATED: Final = 3
-"""The number of random candidate traces that are generated for each trace that is actually played."""
-_BATCH: Final = 100
+BATCH: Final = 100
 """The number of consecutive traces with restarts that can share their restarts."""
 _SIMILAR: Final = 3000
 """Traces whose durations differ by less than about this many ms run in the same batch."""
@@ -90,8 +88,8 @@ def _in_batches(chosen: Iterable[Case]) -> list[Case]:
     groups: dict[tuple[tuple[Restart, ...], int], list[Case]] = {}
     for case in chosen:
         groups.setdefault((restarts_of(case.trace), case.trace.end // _SIMILAR), []).append(case)
-    starts = range(0, max(map(len, groups.values()), default=0), _BATCH)
-    return [case for start in starts for group in groups.values() for case in group[start : start + _BATCH]]
+    starts = range(0, max(map(len, groups.values()), default=0), BATCH)
+    return [case for start in starts for group in groups.values() for case in group[start : start + BATCH]]
 
 
 def _in_turns(chosen: Iterable[Case], kind: Callable[[Case], str]) -> list[Case]:
@@ -104,42 +102,39 @@ def _in_turns(chosen: Iterable[Case], kind: Callable[[Case], str]) -> list[Case]
     return [case for _, case in sorted(turns, key=itemgetter(0))]
 
 
-def at_random(need: Need, seed: int, profile: Profile = DEFAULT, part: Part = Part.ALL) -> Iterator[Case]:
-    """Yield an endless sequence of random traces that require ``need``. The sequence depends only on ``seed``.
+@final
+class RandomCases:
+    """An endless sequence of random traces that require ``need``. The sequence depends only on the arguments."""
 
-    Traces that use a feature that ``profile`` lacks are left out. Of every few candidates, the one that covers the most
-    untested pairs of features, such as request fields and headers, is selected.
-    """
-    if part is Part.SETUPS:
-        return
-    met: set[frozenset[str]] = set()
-    drawn = (trace for trace in _random_traces(need, seed, part) if applies_to(trace, profile))
-    while True:
-        choices = [(_meetings(trace), trace) for trace in islice(drawn, _GENERATED)]
-        meetings, trace = max(choices, key=lambda choice: len(choice[0] - met))
-        met |= meetings
-        yield Case("", "", (), trace)
+    def __init__(self, need: Need, seed: int, profile: Profile, part: Part, lacking: Mapping[str, bool]) -> None:
+        self._need = need
+        self._seed = seed
+        self._profile = profile
+        self._part = part
+        self._lacking = lacking
+        self._latest: Generated | None = None
 
+    def __iter__(self) -> Iterator[Case]:
+        for number in count():
+            # Each search has its own numbers, so that no two of them begin their traces in the same way.
+            own = number * len(Need) * len(Part) + [*Need].index(self._need) * len(Part) + [*Part].index(self._part)
+            self._latest = generate(self._seed, own, {**self._options(number // BATCH), **self._lacking}, self._profile)
+            if has_restarts(self._latest.trace) == (self._need is Need.RESTARTS):
+                yield Case("", "", (), self._latest.trace)
 
-def _meetings(trace: Trace) -> set[frozenset[str]]:
-    """Return every pair of features (requests, JSON fields, headers and acks) that occur together in ``trace``."""
-    return {frozenset(pair) for pair in combinations(features(trace.steps), 2)}
+    def _options(self, batch: int) -> Mapping[str, bool]:
+        """Return the options that this kind of search decides. The traces of a batch share their restarts."""
+        if self._need is not Need.RESTARTS:
+            return {Option.RESTARTS: False, Option.ACCOUNTS: False, Option.TIME: self._need is Need.TIME}
+        chance = Random(f"{self._seed}/{batch}")  # noqa: S311 - not a secret
+        kills, kills_again = (bool(chance.getrandbits(1)) for _ in range(2))
+        if self._part is Part.SETUPS:
+            return {Option.ACCOUNTS: True, Option.KILL: kills, Option.SECOND_KILL: kills_again}
+        kills = kills if self._part is Part.ALL else self._part is Part.KILLS
+        always = {Option.RESTARTS: True, Option.ACCOUNTS: False, Option.JETSTREAM: True, Option.FILE: True}
+        return {**always, Option.KILL: kills, Option.SECOND_KILL: kills_again}
 
-
-def _random_traces(need: Need, seed: int, part: Part) -> Iterator[Trace]:
-    for number in count():
-        match need:
-            case Need.NOTHING:
-                trace = stream_trace(seed, number)
-                if not depends_on_time(trace):
-                    yield trace
-            case Need.TIME:
-                yield consumer_trace(seed, number)
-                trace = stream_trace(seed, number)
-                if depends_on_time(trace):
-                    yield trace
-            case Need.RESTARTS:
-                # Bit 0 of the seed makes the first restart a kill, and bit 1 the second.
-                turn = number // (_BATCH * _GENERATED)
-                first = {Part.STOPS: 0, Part.KILLS: 1}.get(part, (seed + turn // 2) % 2)
-                yield restart_trace(seed & ~3 | (turn + 1 - first) % 2 << 1 | first, number)
+    def expect(self, trace: Trace, profile: Profile) -> Observations:
+        """Return the replies of refjs to ``trace``. Those to the latest random trace are already known."""
+        latest = self._latest
+        return observe(latest.recording) if latest is not None and latest.trace is trace else try_here(trace, profile)

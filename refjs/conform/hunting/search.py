@@ -7,10 +7,10 @@ import signal
 import sys
 import time
 from collections import Counter, deque
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from functools import cache, partial
-from itertools import takewhile
+from itertools import islice, takewhile
 from multiprocessing.connection import Connection
 from typing import Final, NamedTuple, TypeAlias, final
 
@@ -18,8 +18,8 @@ from refjs.conform.hunting.causes import Cause, Causes
 from refjs.conform.hunting.comparisons import RESTARTING, Target, is_alive
 from refjs.conform.hunting.fatal import find_fatal
 from refjs.conform.hunting.scheduler import Scheduler
-from refjs.conform.hunting.scripts import Need, Part, at_random, generated
-from refjs.conform.hunting.triage import Triage
+from refjs.conform.hunting.scripts import BATCH, Need, Part, RandomCases, generated
+from refjs.conform.hunting.triage import Dropped, Triage
 from refjs.conform.internal_error import InternalError
 from refjs.conform.link import TargetError
 from refjs.conform.owned import OwnedServer, setups
@@ -27,19 +27,18 @@ from refjs.conform.report import counted
 from refjs.conform.selection import Selection
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.run import Finding
+from refjs.conform.traces.setup import Account, Setup
 from refjs.conform.traces.trace import Trace, setups_of
-from refjs.types.profile import Profile, profile
+from refjs.types.profile import profile
 
-_NICE: Final = 5
 _ERRORS: Final = 20
 """A search gives up after this number of internal errors."""
-_HURRIED: Final = 0.7
-"""The fraction of a search's time limit during which new generated cases take precedence over shrinking."""
-_FRESH: Final = 0.85
-"""The fraction of a search's time limit during which new traces start.
-
-The rest of the time limit is reserved for minimising the traces that revealed differences.
-"""
+_RESERVE: Final = 0.15
+_RESERVE_MAX: Final = 40.0
+"""The fraction of a search's time, and the most seconds, that are left for confirming and shrinking the last traces."""
+_RANDOM_STEPS: Final = 2
+"""The number of random steps for each step of a generated case. Vectors also take time, so this is more than one."""
+_WITH_ACCOUNTS: Final = Setup(accounts=(Account(name="A"),))
 
 
 class Search(NamedTuple):
@@ -58,6 +57,7 @@ class Search(NamedTuple):
     selection: Selection = Selection()
     strict: bool = False
     part: Part = Part.ALL
+    random_only: bool = False
 
 
 class Caught(NamedTuple):
@@ -93,12 +93,6 @@ class Untried(NamedTuple):
     text: str
 
 
-class Through(NamedTuple):
-    """A message that reports that a search has started all generated cases and continues with random traces."""
-
-    need: Need
-
-
 class Done(NamedTuple):
     """The final message of a search."""
 
@@ -113,9 +107,13 @@ class Done(NamedTuple):
     part: Part = Part.ALL
     unconfirmed: int = 0
     """The number of differences that there was no time to confirm."""
+    dropped: Mapping[Dropped, int] = {}
+    """The number of other differences that were not reported, by reason."""
+    random: int = 0
+    """The number of random traces that were started."""
 
 
-Message: TypeAlias = Caught | Fatal | Stopped | Untried | Through | Done | InternalError
+Message: TypeAlias = Caught | Fatal | Stopped | Untried | Done | InternalError
 
 
 def search(task: Search, out: Connection) -> None:
@@ -137,7 +135,8 @@ class Searcher:
         self._began = time.monotonic()
         self._causes = Causes()
         self._generated: deque[Case] = deque()
-        self._played = self._errors = self._unconfirmed = 0
+        self._played = self._errors = self._unconfirmed = self._random = 0
+        self._dropped: Mapping[Dropped, int] = {}
 
     def run(self) -> None:
         """Search until the time is up."""
@@ -152,21 +151,26 @@ class Searcher:
         finally:  # This also runs if the parent terminates the search.
             explains = tuple(cause.explains for cause in self._causes)
             left, unexamined = len(self._generated), self._causes.unexamined
-            self._send(Done(task.need, self._played, explains, left, unexamined, task.part, self._unconfirmed))
+            done = Done(task.need, self._played, explains, left, unexamined, task.part, self._unconfirmed)
+            self._send(done._replace(dropped=self._dropped, random=self._random))
 
-    def _is_over(self, share: float = 1.0) -> bool:
-        return time.monotonic() > self._began + share * self._task.seconds or os.getppid() != self._parent
+    def _is_over(self, reserve: float = 0.0) -> bool:
+        return time.monotonic() > self._began + self._task.seconds - reserve or os.getppid() != self._parent
 
     def _search(self, server: OwnedServer | None) -> None:
         task = self._task
         target = Target(server.target if server else task.url, profile(task.release), strict=task.strict)
         if server is not None and task.need is Need.RESTARTS:
             target = target.owning(server)._replace(factors=RESTARTING)
-        chosen = generated(task.need, target.profile, task.seed, task.part)
-        self._generated += self._possible(server, task.selection.of_generated(chosen))
+        if not task.random_only:
+            chosen = generated(task.need, target.profile, task.seed, task.part)
+            self._generated += self._possible(server, task.selection.of_generated(chosen))
+        drawn = RandomCases(task.need, task.seed, target.profile, task.part, task.selection.lacking_options())
+        target = target._replace(expect=drawn.expect)
         scheduler = Scheduler(target.comparison(task.need))
         triage = Triage(scheduler, self._causes, self._send_cause)
-        cases = takewhile(lambda _: not self._is_over(_FRESH), self._cases(target.profile, triage))
+        reserve = min(_RESERVE * task.seconds, _RESERVE_MAX)
+        cases = takewhile(lambda _: not self._is_over(reserve), self._cases(server, drawn))
         try:
             while not self._is_over() and self._errors < _ERRORS:
                 try:
@@ -180,7 +184,7 @@ class Searcher:
                 scheduler.recover(target.comparison(task.need), fatal)
             scheduler.close()
         finally:
-            self._played, self._unconfirmed = scheduler.played, triage.unconfirmed
+            self._played, self._unconfirmed, self._dropped = scheduler.played, triage.unconfirmed, triage.dropped
             triage.finish()
 
     def _possible(self, server: OwnedServer | None, cases: Iterator[Case]) -> Iterator[Case]:
@@ -216,19 +220,20 @@ class Searcher:
                 self._send(Fatal(need, str(error), found, log or "", running if found is None else ()))
         return found
 
-    def _cases(self, release: Profile, triage: Triage) -> Iterator[Case]:
-        """Yield the generated cases, then lower this process's CPU priority and yield random traces."""
-        task = self._task
-        triage.hurry(is_hurried=True)
-        while self._generated and not self._is_over(_HURRIED):
-            yield self._generated.popleft()
-        triage.hurry(is_hurried=False)
-        while self._generated:
-            yield self._generated.popleft()
-        self._send(Through(task.need))
-        if sys.platform != "win32":
-            os.nice(_NICE)
-        yield from task.selection.of_random(at_random(task.need, task.seed, release, task.part))
+    def _cases(self, server: OwnedServer | None, drawn: RandomCases) -> Iterator[Case]:
+        """Yield random traces and generated cases in turns. Traces with restarts take turns by the batch."""
+        task, credit = self._task, 0
+        can_draw = task.part is not Part.SETUPS or (server is not None and not setups.obstacle(server, _WITH_ACCOUNTS))
+        randoms = task.selection.of_random(drawn) if can_draw else iter(())
+        turn = BATCH if task.need is Need.RESTARTS else 1
+        while can_draw or self._generated:
+            for case in islice(randoms, turn):
+                credit, self._random = credit + len(case.trace.steps), self._random + 1
+                yield case
+            while self._generated and (credit > 0 or not can_draw):
+                for _ in range(min(turn, len(self._generated))):
+                    credit -= _RANDOM_STEPS * len(self._generated[0].trace.steps)
+                    yield self._generated.popleft()
 
     def _send_cause(self, cause: Cause, case: Case) -> None:
         self._send(Caught(self._task.need, cause.finding, case, cause.minimal))

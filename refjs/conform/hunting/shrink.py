@@ -12,10 +12,10 @@ from typing import Final, NamedTuple
 import msgspec
 
 from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, Batch, Task, confirm
-from refjs.conform.hunting.symptoms import Symptom, shows, symptom_of
+from refjs.conform.hunting.symptoms import Symptom, has_no_effect, shows, symptom_of
 from refjs.conform.matching import Json
 from refjs.conform.traces.run import Finding
-from refjs.conform.traces.trace import Request, Restart, Step, Trace, configures
+from refjs.conform.traces.trace import Connect, Disconnect, Request, Restart, Send, Step, Trace, configures
 
 _PACE: Final = 15
 _SETTLE: Final = 300
@@ -27,6 +27,10 @@ _GAP: Final = "gap"
 _HEADER: Final = "header"
 _KEY: Final = "key"
 _SETUPS: Final = "setups"
+_SIZE: Final = "size"
+_COPIES: Final = "copies"
+_CLIENTS: Final = "clients"
+_OF_CLIENTS: Final = (Connect, Disconnect, Send)
 
 
 class _Edit(NamedTuple):
@@ -44,6 +48,14 @@ def shrink(finding: Finding) -> Task[Finding | None]:
     headers and pauses are removed from the remaining steps.
     """
     small, symptom = finding, symptom_of(finding)
+    idle = [
+        _Edit(index, _STEP)
+        for index, step in enumerate(finding.trace.steps)
+        if has_no_effect(step, finding) and getattr(step, "lane", "") != finding.mismatch.lane
+    ]
+    if len(idle) > 1:  # One attempt usually removes a third of a random trace.
+        (found,) = yield Batch([_apply(finding.trace, idle)])
+        small = found if shows(found, symptom) else small
     for choose in (_whole_steps, _parts):
         size = None
         while size != _size(small.trace):
@@ -100,8 +112,11 @@ def _parts(trace: Trace) -> Iterator[_Edit]:
         if step.at - before > _PACE:
             yield _Edit(index, _GAP)
         if isinstance(step, Request):
+            yield from [_Edit(index, _SIZE)] * (step.repeat > 1) + [_Edit(index, _COPIES)] * (step.copies > 1)
             yield from (_Edit(index, _HEADER, (name,)) for name in step.headers)
             yield from (_Edit(index, _KEY, path) for path in _paths(step.json))
+    if any(step.client for step in trace.steps) and not any(isinstance(step, _OF_CLIENTS) for step in trace.steps):
+        yield _Edit(-1, _CLIENTS)
     if trace.steps and trace.end > trace.steps[-1].at + _SETTLE:
         yield _Edit(len(trace.steps), _GAP)
 
@@ -120,6 +135,7 @@ def _apply(trace: Trace, edits: Sequence[_Edit]) -> Trace:
     steps: list[Step] = []
     earlier = last = 0
     is_plain = any(edit.kind == _SETUPS for edit in edits)
+    is_alone = any(edit.kind == _CLIENTS for edit in edits)
     for index, step in enumerate(trace.steps):
         if index in gaps:
             earlier += max(step.at - last - _PACE, 0)
@@ -127,7 +143,8 @@ def _apply(trace: Trace, edits: Sequence[_Edit]) -> Trace:
         if index not in dropped:
             parts = [edit for edit in edits if edit.at == index]
             kept = Restart(at=0, kill=step.kill) if is_plain and isinstance(step, Restart) else step
-            steps.append(_without(msgspec.structs.replace(kept, at=step.at - earlier), parts))
+            kept = msgspec.structs.replace(kept, at=step.at - earlier, client="" if is_alone else step.client)
+            steps.append(_without(kept, parts))
     if len(trace.steps) in gaps:
         earlier += trace.end - last - _SETTLE
     return Trace(steps=steps, end=trace.end - earlier)
@@ -142,7 +159,9 @@ def _without(step: Step, edits: Sequence[_Edit]) -> Step:
         if edit.kind == _KEY:
             body = _drop(body, edit.path)
     headers = {name: value for name, value in step.headers.items() if name not in gone}
-    return msgspec.structs.replace(step, headers=headers, json=body)
+    kinds = {edit.kind for edit in edits}
+    repeat, copies = 1 if _SIZE in kinds else step.repeat, 1 if _COPIES in kinds else step.copies
+    return msgspec.structs.replace(step, headers=headers, json=body, repeat=repeat, copies=copies)
 
 
 def _drop(value: Json, path: tuple[str, ...]) -> Json:

@@ -4,16 +4,22 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
+from itertools import pairwise
 from typing import Final, NamedTuple, TypeGuard
 
 from refjs.conform.endpoint import PUBLISH, endpoint_of
 from refjs.conform.matching import Json
-from refjs.conform.traces.play import is_prompt
+from refjs.conform.traces.compare import body_of
+from refjs.conform.traces.player import is_prompt
 from refjs.conform.traces.run import Finding
-from refjs.conform.traces.trace import Ack, Request, Restart, Step, Subscribe, Trace
+from refjs.conform.traces.trace import Ack, Connect, Request, Restart, Step, Subscribe, Trace
 
 _ANSWERED: Final = 300
 """The time in milliseconds within which a server is assumed to answer a non-blocking request on any machine."""
+_DIRECT_GET: Final = "DIRECT.GET"
+_READS: Final = ("INFO", "GET", "NAMES", "LIST")
+_STATE: Final = re.compile(r"\.json\.(state|delivered|ack_floor|num_|config|mirror|sources)")
+"""Matches the parts of a response that show the state of a stream or a consumer."""
 _NUMBER: Final = re.compile(r"\[\d+\]")
 _STATUS: Final = re.compile(r"NATS/1\.0 (\d{3})")
 _NAMING: Final = frozenset({"name", "subjects", "stream_name", "durable_name", "storage", "ack_policy"})
@@ -48,10 +54,38 @@ def shows(finding: Finding | None, symptom: Symptom) -> TypeGuard[Finding]:
 def cut(finding: Finding) -> Finding:
     """Truncate a finding's trace after the request that differed, if that request gets an immediate response."""
     steps, step = finding.trace.steps, step_of(finding.trace, finding.mismatch.lane)
-    if not isinstance(step, Request) or not (is_prompt(step.subject) or name_of(step) == PUBLISH):
+    if not isinstance(step, Request) or not (is_prompt(step.subject) or name_of(step) in {PUBLISH, _DIRECT_GET}):
+        return finding
+    if step.lane.endswith("$FI"):  # The replies to a fast batch can go to an earlier message of the batch.
         return finding
     steps = steps[: steps.index(step) + 1]
     return finding._replace(trace=Trace(steps=steps, end=min(finding.trace.end, step.at + _ANSWERED)))
+
+
+def separate(finding: Finding) -> Iterator[Finding]:
+    """Yield a finding's first difference, and each later one for as long as the servers' states must still agree.
+
+    The trace of a later difference lacks the steps that differed before it. Those steps changed nothing.
+    """
+    yield finding
+    steps, symptoms = list(finding.trace.steps), {symptom_of(finding)}
+    for earlier, mismatch in pairwise((finding.mismatch, *finding.later)):
+        step = step_of(finding.trace, earlier.lane)
+        if step is None or not has_no_effect(step, finding) or _STATE.search(earlier.place):
+            return
+        steps.remove(step)
+        later = finding._replace(trace=Trace(steps=list(steps), end=finding.trace.end), mismatch=mismatch, later=())
+        if symptom_of(later) not in symptoms:
+            symptoms.add(symptom_of(later))
+            yield later
+
+
+def has_no_effect(step: Step, finding: Finding) -> bool:
+    """Return whether a step only reads, or is a request that both servers refused."""
+    if not isinstance(step, Request):
+        return False
+    replies = (lanes.get(step.lane) or [None] for lanes in (finding.ours, finding.theirs))
+    return name_of(step).endswith(_READS) or all("error" in body_of(each[0]) for each in replies)
 
 
 def step_of(trace: Trace, lane: str) -> Step | None:
@@ -83,7 +117,12 @@ def features(steps: Sequence[Step]) -> frozenset[str]:
 def _parts(step: Step) -> Iterator[str]:
     name = name_of(step)
     yield name
-    if isinstance(step, Request):
+    if step.client:
+        yield "client"
+    if isinstance(step, Connect):
+        yield from (f"{name} {option}={value}" for option, value in step.options.items())
+    elif isinstance(step, Request):
+        yield from [f"{name} fast batch"] * step.lane.endswith("$FI")
         yield from (f"{name} {header}" for header in step.headers)
         yield from (f"{name} {member}" for member in members(step.json))
     elif isinstance(step, Subscribe) and step.queue:

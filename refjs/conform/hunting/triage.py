@@ -6,29 +6,38 @@ and only one member of a group is examined at a time. Its cause usually explains
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import field
+from enum import Enum, unique
 from typing import Final, NamedTuple, final
 
 from refjs.conform.hunting.causes import Cause, Causes, beyond
 from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, Batch, Scheduler, Task, confirm
 from refjs.conform.hunting.shrink import shrink
-from refjs.conform.hunting.symptoms import Symptom, cut, features, shows, symptom_of
+from refjs.conform.hunting.symptoms import Symptom, cut, features, separate, shows, symptom_of
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
 from refjs.lazy_dataclass import dataclass
 
-_SHRINKING: Final = 4
-"""The maximum number of traces to minimise concurrently.
-
-The limit is low, because one minimised trace often explains other differences, which then need no minimising.
-"""
+_SHRINKING: Final = 8
+"""The maximum number of traces to minimise concurrently. One minimised trace often explains other differences."""
 _TURNS: Final = 4
 """The maximum number of times that a test case is played.
 
 Before each replay, the trace is edited to avoid the bugs that it has already revealed.
 """
+
+
+@unique
+class Dropped(Enum):
+    """A reason why a difference was not reported. The value describes such differences."""
+
+    BUSY = "appeared only while the machine was overloaded"
+    GONE = "did not appear again at a slower speed"
+    CHANGED = "appeared in another form at a slower speed"
+    UNSTABLE = "stopped appearing while the trace was shrunk"
 
 
 class _Difference(NamedTuple):
@@ -70,34 +79,33 @@ class Triage:
         self._report = report
         self._groups: dict[tuple[Symptom, tuple[str, ...]], _Group] = {}
         self._shrinking: dict[Symptom, _Group] = {}
-        self._is_hurried = False
+        self.dropped = Counter[Dropped]()
 
     @property
     def unconfirmed(self) -> int:
         """The number of differences that have appeared once, in groups without a confirmed difference."""
         return sum(len(each.seen) + each.confirming for each in self._groups.values() if each.confirmed is None)
 
-    def hurry(self, *, is_hurried: bool) -> None:
-        """While hurried, shrink only the first difference of each symptom, which leaves more time for new cases.
-
-        A confirmed difference can be reported without shrinking, but a case that is never played reveals nothing.
-        """
-        self._is_hurried = is_hurried
-        self._shrink_next()
-
     def investigate(self, case: Case) -> Task[None]:
         """Play a test case, and confirm and shrink any difference from refjs.
 
-        The case is then played again without the step or field that triggers the difference, which may hide others.
+        A generated case is then played again without the step or field that triggers the difference, which may hide
+        others. Instead of repeating a random trace, the hunt plays a new one.
         """
-        return self._play(case, case.trace, _TURNS)
+        return self._play(case, case.trace, _TURNS if case.name else 1)
 
     def _play(self, case: Case, trace: Trace, turns: int) -> Task[None]:
         (finding,) = yield Batch([trace])
         if finding is None or finding.inconclusive:
+            self.dropped[Dropped.BUSY] += finding is not None
             return
-        difference, symptom = _Difference(case, finding, features(trace.steps), turns - 1), symptom_of(finding)
-        cause = self._causes.explain(finding)
+        for each in separate(finding):
+            self._examine(case, each, turns - 1 if each is finding else 0)
+
+    def _examine(self, case: Case, finding: Finding, turns: int) -> None:
+        difference = _Difference(case, finding, features(cut(finding).trace.steps), turns)
+        symptom = symptom_of(finding)
+        cause = self._causes.explain(cut(finding))
         if cause is not None:
             self._look_beyond(difference, cause)
         elif self._causes.is_exhausted(finding):
@@ -120,10 +128,13 @@ class Triage:
 
     def _confirm(self, group: _Group, difference: _Difference) -> Task[None]:
         group.confirming = True
-        finding = yield from confirm(difference.finding.trace, (SLOWER, SLOWEST))
+        trace = difference.finding.trace if difference.turns else cut(difference.finding).trace
+        finding = yield from confirm(trace, (SLOWER, SLOWEST))
         group.confirming = False
-        if shows(finding, group.symptom):
-            cause = self._causes.explain(finding)
+        if not shows(finding, group.symptom):
+            self.dropped[Dropped.GONE if finding is None else Dropped.CHANGED] += 1
+        else:
+            cause = self._causes.explain(cut(finding))
             if cause is None:
                 group.confirmed = difference._replace(finding=finding)
             else:
@@ -132,11 +143,11 @@ class Triage:
         self._shrink_next()
 
     def _shrink_next(self) -> None:
-        """Start to shrink confirmed differences, beginning with the groups in which most differences wait."""
-        known = {cause.symptom for cause in self._causes} if self._is_hurried else set[Symptom]()
-        for group in sorted(self._groups.values(), key=lambda each: -len(each.seen)):
+        """Start to shrink confirmed differences, beginning with new symptoms and with the largest groups."""
+        known = Counter(cause.symptom for cause in self._causes)
+        for group in sorted(self._groups.values(), key=lambda each: (known[each.symptom], -len(each.seen))):
             is_free = len(self._shrinking) < _SHRINKING and group.symptom not in self._shrinking
-            if is_free and group.confirmed is not None and group.symptom not in known:
+            if is_free and group.confirmed is not None:
                 self._shrinking[group.symptom] = group
                 self._scheduler.resume(self._shrink(group, group.confirmed))
 
@@ -144,6 +155,7 @@ class Triage:
         found = yield from shrink(cut(difference.finding))
         del self._shrinking[group.symptom]
         group.confirmed = None
+        self.dropped[Dropped.UNSTABLE] += found is None
         cause = None if found is None else self._add(difference.case, found, minimal=True)
         if cause is not None:
             self._look_beyond(difference, cause)

@@ -14,17 +14,18 @@ from base64 import b64encode
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from hashlib import sha256
 from itertools import pairwise
-from typing import Final, NamedTuple, TypeAlias, assert_never, final
+from typing import Final, NamedTuple, TypeAlias, final
 
 from refjs.conform.differences import members_of
 from refjs.conform.frames import bytes_of, text_of
 from refjs.conform.matching import Json
 from refjs.conform.reports.patterns import PREFIX, Patterns
 from refjs.conform.traces.builder import Case
-from refjs.conform.traces.compare import UNORDERED
-from refjs.conform.traces.play import Heard, Recording
+from refjs.conform.traces.compare import MEMBER, UNORDERED
+from refjs.conform.traces.player import Heard, Recording
 from refjs.conform.traces.run import record_here
 from refjs.conform.traces.trace import (
+    ARCHIVE,
     MARK,
     PERCENT,
     REST,
@@ -102,6 +103,8 @@ def as_vector(described: Trace | Case, profile: Profile = DEFAULT, *, checked: C
         raise NoVectorError("A stream in this trace would capture the messages of other vectors.")
     if any(isinstance(step, Confirm) for step in trace.steps):
         raise NoVectorError("Flow control depends on the speed of the client and the server.")
+    if any(map(_needs_a_trace, trace.steps)):
+        raise NoVectorError("The trace has steps that only a trace can express.")
     if setups_of(trace):
         raise NoVectorError("The trace configures the server.")
     recording = record_here(trace, PREFIX, profile)
@@ -214,7 +217,7 @@ class _Writer:
                 for lane, members in self._open.items():
                     self._add("sub", sub=lane, **members)
             case _:
-                assert_never(step)
+                raise NoVectorError("The trace has steps that only a trace can express.")
         return due
 
     def _subscribe(self, lane: str, members: Object) -> None:
@@ -421,6 +424,14 @@ def _takes_all(step: Step) -> bool:
     body = step.json if isinstance(step, Request) else None
     subjects = body.get("subjects") if isinstance(body, dict) else None
     return isinstance(subjects, list) and any(str(subject).startswith((">", "*")) for subject in subjects)
+
+
+def _needs_a_trace(step: Step) -> bool:
+    """Return whether a step uses another client, repetition, a backup, a queue group's union or a stored timestamp."""
+    if isinstance(step, Request):
+        return bool(step.client) or step.repeat > 1 or step.copies > 1 or "{time " in str(step.json)
+    is_special = isinstance(step, Subscribe) and (step.lane.startswith(ARCHIVE) or MEMBER in step.lane)
+    return bool(step.client) or is_special or (isinstance(step, Unsubscribe) and step.max > 0)
 
 
 def _is_wait(written: Json) -> bool:

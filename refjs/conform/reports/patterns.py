@@ -16,7 +16,7 @@ from refjs.conform.frames import headers_of, status_of, text_of
 from refjs.conform.inprocess import EPOCH
 from refjs.conform.matching import Json
 from refjs.conform.traces.compare import NOISE
-from refjs.conform.traces.play import Recording
+from refjs.conform.traces.player import Recording
 from refjs.wire.client import MsgReceived
 
 Object: TypeAlias = dict[str, Json]

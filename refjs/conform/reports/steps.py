@@ -17,7 +17,21 @@ from refjs.conform.reports.contrast import endpoint, short
 from refjs.conform.reports.settings import Setting, fields_of, settings_of
 from refjs.conform.reports.vector_steps import as_trace_step
 from refjs.conform.traces.moments import MOMENT
-from refjs.conform.traces.trace import PERCENT, Ack, Confirm, Request, Restart, Step, Subscribe, Trace, Unsubscribe
+from refjs.conform.traces.trace import (
+    PERCENT,
+    Ack,
+    Confirm,
+    Connect,
+    Disconnect,
+    Request,
+    Restart,
+    Send,
+    Step,
+    Subscribe,
+    Trace,
+    Unsubscribe,
+    Upload,
+)
 
 _TOKEN: Final = re.compile(r"(?:(?<![\w-])|(?<=\\[nt]))(?:%|\{\{u\}\})(?![\w{-])")
 """Matches the placeholder for a test's unique name prefix if it is a whole token of a subject."""
@@ -91,6 +105,10 @@ def name_of_step(step: Step | None) -> str:
             return f"the ack {shown(step.text or '+ACK')}"
         case Restart():
             return "a kill and restart" if step.kill else "a restart"
+        case Connect() | Send():
+            return "a connection" if isinstance(step, Connect) else f"the input `{short(step.text, _SHOWN)}`"
+        case Upload():
+            return "the upload of a backup"
         case _:
             return "a subscriber"
 
@@ -143,7 +161,8 @@ def _of_trace(trace: Trace) -> Iterator[str]:
         if last and step.at - last >= _PAUSE:
             yield f"wait {step.at - last} ms"
         last = step.at + (step.takes if isinstance(step, Restart) else 0) or 1
-        yield f"in account {step.account}, {_of_step(step)}" if step.account else _of_step(step)
+        phrase = _of_step(step) + (f" (client {step.client})" if step.client else "")
+        yield f"in account {step.account}, {phrase}" if step.account else phrase
 
 
 def _of_step(step: Step) -> str:
@@ -153,7 +172,9 @@ def _of_step(step: Step) -> str:
         case Subscribe():
             return f"subscribe to {step.subject}" + (f" in queue group {step.queue}" if step.queue else "")
         case Unsubscribe():
-            return "unsubscribe"
+            return f"unsubscribe after {counted(step.max, 'message')}" if step.max else "unsubscribe"
+        case Connect() | Disconnect() | Send() | Upload():
+            return transfer_in_words(step)
         case Ack():
             which = f"delivery {step.nth + 1}" if step.consumer and step.nth >= 0 else "a delivery"
             return f"reply {shown(step.text or '+ACK')} to {which}"
@@ -166,12 +187,26 @@ def _of_step(step: Step) -> str:
             assert_never(step)
 
 
+def transfer_in_words(step: Connect | Disconnect | Send | Upload) -> str:
+    """Describe a step that opens or closes a connection, or sends raw data."""
+    match step:
+        case Connect():
+            return f"connect with {short(dict(step.options), _LONG)}" if step.options else "connect"
+        case Send():
+            return f"send `{short(step.text, _LONG)}`"
+        case _:
+            return "upload the backup" if isinstance(step, Upload) else "close the connection"
+
+
 def _of_request(step: Request) -> str:
     asked = endpoint(step)
     if asked == "publish":
         payload = step.text if step.json is None else step.json
         what = "a large message" if len(step.text) > _SHOWN else shown(payload) if payload else "an empty message"
-        return f"publish {what} to {step.subject}{_details(step, 2 * _FEW)}"
+        what = f"{len(step.text) * step.repeat:,} bytes" if step.repeat > 1 else what
+        what += f" {step.copies:,} times in one write" if step.copies > 1 else ""
+        reply = f", with the reply subject {step.lane}" if step.lane.endswith("$FI") else ""
+        return f"publish {what} to {step.subject}{_details(step, 2 * _FEW)}{reply}"
     names = [*step.subject.removeprefix(f"$JS.API.{asked}.").split("."), "without a name"]
     action = _ACTIONS[asked].format(*names) if asked in _ACTIONS else f"request {step.subject}"
     storage = " in memory" if isinstance(step.json, dict) and step.json.get("storage") == "memory" else ""

@@ -11,6 +11,7 @@ from refjs.conform.matching import Json
 from refjs.conform.traces.compare import UNORDERED
 from refjs.conform.traces.setup import Setup
 from refjs.conform.traces.trace import REST, Ack, Confirm, Request, Restart, Step, Subscribe, Trace, Unsubscribe
+from refjs.types.units import SECOND
 
 Object: TypeAlias = dict[str, Json]
 
@@ -21,6 +22,8 @@ FULL_INFO: Final[Object] = {"subjects_filter": ">", "deleted_details": True}
 
 _PACE: Final = 12
 _SETTLE: Final = 60
+_LONG: Final = 60 * SECOND
+"""A duration that is longer than any trace."""
 
 
 class Case(NamedTuple):
@@ -188,3 +191,10 @@ def needs_time(trace: Trace) -> bool:
             return True
         before = step.at
     return trace.end - before > _PACE + _SETTLE
+
+
+def depends_on_time(trace: Trace) -> bool:
+    """Return whether messages or message IDs can expire during ``trace``, so that the timing of steps matters."""
+    bodies = [step.json for step in trace.steps if isinstance(step, Request)]
+    ages = (body.get(name) for body in bodies if isinstance(body, dict) for name in ("max_age", "duplicate_window"))
+    return any(isinstance(age, int) and 0 < age < _LONG for age in ages)

@@ -20,7 +20,7 @@ from typing import Final, NamedTuple
 from refjs.conform import imitation
 from refjs.conform.frames import text_of
 from refjs.conform.matching import Json
-from refjs.conform.traces.play import Heard, Recording
+from refjs.conform.traces.player import Heard, Recording
 from refjs.conform.traces.trace import MARK
 from refjs.types.profile import DEFAULT, Profile
 from refjs.types.units import MILLISECOND, SECOND, Nanos
@@ -38,6 +38,8 @@ UNORDERED: Final = "any"
 """The name prefix that marks a subscription whose messages may arrive in any order, for example because several timers
 expire together.
 """
+MEMBER: Final = "#"
+"""Subscriptions whose names are equal up to this character are members of a queue group, and are compared as one."""
 
 ANY_TIME: Final = 1 << 62
 """A tolerance that is large enough to disable the comparison of times."""
@@ -82,7 +84,10 @@ by placeholders.
 
 def observe(recording: Recording) -> Observations:
     """Return the normalised messages of a recording."""
-    lanes = {lane: [_describe(each, recording) for each in heard] for lane, heard in recording.lanes.items()}
+    lanes: dict[str, list[Json]] = {}
+    for lane, heard in recording.lanes.items():
+        name = f"{lane.partition(MEMBER)[0]}{MEMBER}0" if MEMBER in lane else lane
+        lanes.setdefault(name, []).extend([_describe(each, recording) for each in heard])
     for lane, described in lanes.items():
         if lane.startswith(UNORDERED):
             described.sort(key=without_times)

@@ -9,11 +9,11 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Sequence
-from typing import Final, final
+from typing import Final, NamedTuple, final
 
 from refjs.conform.matching import Json
 from refjs.conform.traces.compare import ANY_TIME, Observations, agrees
-from refjs.conform.traces.play import Player
+from refjs.conform.traces.player import Player
 from refjs.conform.traces.stage import Performer
 from refjs.conform.traces.trace import REST, Request, Trace
 from refjs.types.units import MILLISECOND, SECOND, Nanos
@@ -23,16 +23,28 @@ _POLL: Final = 8 * MILLISECOND
 """The initial interval for polling a server until its state matches the state of refjs."""
 
 
+class Patience(NamedTuple):
+    """How long ``Pace`` waits in each situation."""
+
+    silence: Nanos
+    timeout: Nanos
+    pause: Nanos = 0
+
+
 @final
 class Pace(Performer):
     """Plays one trace, sending each step only after the responses to the previous step have arrived.
 
     The client waits up to ``timeout`` for each response in ``expected``. After a step that expects no response, the
-    client waits for the duration ``silence``.
+    client waits for the duration ``silence``. After the last response to any other step, it waits for ``pause``, in
+    which the server can finish its background work.
     """
 
-    def __init__(self, trace: Trace, prefix: str, expected: Observations, silence: Nanos, timeout: Nanos) -> None:
-        self.player = Player(trace, prefix)
+    def __init__(self, trace: Trace, prefix: str, expected: Observations, patience: Patience) -> None:
+        self.player = Player(trace, prefix, in_lockstep=True)
+        silence, timeout, self._pause = patience
+        self._answered: Nanos | None = None
+        """The time at which the previous step had all its responses."""
         self._lanes = [step.lane if isinstance(step, Request) else "" for step in trace.steps]
         self._starts = [*(step.at for step in trace.steps), ANY_TIME]
         self._expected = expected
@@ -61,14 +73,18 @@ class Pace(Performer):
         if now >= self._since + (timeout if self._is_waiting() else self._silence):
             return True
         hurries = bool(self._awaited) and 0 < self._next < len(self._lanes) and not self._rests_next()
-        return hurries and not self._is_waiting()
+        if not hurries or self._is_waiting():
+            return False
+        self._answered = self._answered or now
+        return now >= self._answered + self._pause
 
     def _rests_next(self) -> bool:
         """Return whether the next step waits for the server to become idle, and so must not be sent early."""
         return self._lanes[self._next].startswith(REST)
 
     def _is_waiting(self) -> bool:
-        return bool(self._lagging_lanes()) or (bool(self._asks) and not self._is_at_rest())
+        is_unsettled = bool(self._asks) and not self._is_at_rest()
+        return bool(self._lagging_lanes()) or is_unsettled or self.player.pending_answers > 0
 
     def _is_at_rest(self) -> bool:
         """Return whether the response to the latest polling request matches the response of refjs.
@@ -98,6 +114,7 @@ class Pace(Performer):
         if self._asks and self._is_waiting():
             self._timeout = max(self._silence, _POLL)
         self._since = self._asked = now
+        self._answered = None
         self._asks, self._rests, self._gap = "", None, _POLL
         if self._next == len(self._lanes):
             self.player.finished = True

@@ -18,10 +18,10 @@ MOMENT: Final = re.compile(r"\{@(\d+)\}")
 
 
 def moved(step: Step, move: Callable[[int], int]) -> Step:
-    """Apply ``move`` to each timestamp placeholder in a step's JSON body. The step's own time is unchanged."""
-    if not isinstance(step, Request) or step.json is None:
+    """Apply ``move`` to each timestamp placeholder in a step's body and headers. The step's own time is unchanged."""
+    if not isinstance(step, Request) or (step.json is None and not step.headers):
         return step
-    return msgspec.structs.replace(step, json=_moved(step.json, move))
+    return msgspec.structs.replace(step, json=_moved(step.json, move), headers=_moved(dict(step.headers), move))
 
 
 def _moved(value: Json, move: Callable[[int], int]) -> Json:

@@ -12,10 +12,11 @@ from typing import Final
 
 import msgspec
 
-from refjs.conform.traces.compare import Mismatch, Observations, compare_as, observe
+from refjs.conform.traces.compare import Mismatch, Observations, observe
+from refjs.conform.traces.differences import find_all
 from refjs.conform.traces.moments import after, moved
 from refjs.conform.traces.normalize import said
-from refjs.conform.traces.play import Recording
+from refjs.conform.traces.player import Recording
 from refjs.conform.traces.recovery import after_conversion, corrected, reencrypts
 from refjs.conform.traces.run import TOLERANCE, Finding, shifted, try_here
 from refjs.conform.traces.trace import Restart, Step, Trace
@@ -45,23 +46,23 @@ def find(
     leeway = tolerance + (2 * TOLERANCE + recording.late // MILLISECOND if restarts else 0)
     theirs = said(observe(recording), restarts=restarts)
 
-    def differs(played: Trace) -> tuple[Observations, Mismatch | None]:
+    def differs(played: Trace) -> tuple[Observations, list[Mismatch]]:
         ours = said(try_here(played, profile), restarts=restarts)
         known = corrected(ours, theirs, tolerance, killed=recording.killed or reencrypts(trace)) if restarts else theirs
-        return ours, compare_as(
-            profile, after_conversion(trace, ours), after_conversion(trace, known), leeway, strict=strict
-        )
+        expected, actual = after_conversion(trace, ours), after_conversion(trace, known)
+        return ours, find_all(played, profile, expected, actual, leeway, strict=strict)
 
-    ours, mismatch = differs(played)
-    if mismatch is None:
+    ours, mismatches = differs(played)
+    if not mismatches:
         return None
     others = chain(
         (shifted_earlier(played, time) for time in _LATE_TIMERS),
         (shifted(played, number, _EARLY, _LATE) for number in range(_SHIFTS)),
     )
-    if jitter and any(differs(each)[1] is None for each in others):
+    if jitter and any(not differs(each)[1] for each in others):
         return None
-    return Finding(trace, mismatch, after_conversion(trace, ours), after_conversion(trace, theirs))
+    first, *later = mismatches
+    return Finding(trace, first, after_conversion(trace, ours), after_conversion(trace, theirs), later=later)
 
 
 def shifted_earlier(trace: Trace, time: int) -> Trace:

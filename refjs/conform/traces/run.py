@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import random
-from typing import Final, NamedTuple
+from collections.abc import Sequence
+from typing import Final, NamedTuple, final
 
 import msgspec
 
@@ -11,7 +12,8 @@ from refjs.broker.broker import Broker
 from refjs.conform.inprocess import EPOCH, BrokerLink
 from refjs.conform.link import TargetError
 from refjs.conform.traces.compare import Mismatch, Observations, compare, observe
-from refjs.conform.traces.play import Recording, play
+from refjs.conform.traces.play import play
+from refjs.conform.traces.player import Recording
 from refjs.conform.traces.setup import Setup, bounds_of, security_of
 from refjs.conform.traces.trace import Restart, Step, Trace, has_restarts
 from refjs.engine.options import BrokerOptions
@@ -34,7 +36,7 @@ _PACE: Final = 15
 was smaller.
 """
 
-_PREFIX: Final = "x00q000000"
+PREFIX: Final = "x00q000000"
 """The prefix of stream names and subjects when a trace is played on refjs.
 
 The prefix must be as long as the prefix that is used on the tested server, because subjects count towards a stream's
@@ -52,11 +54,13 @@ class Finding(NamedTuple):
     inconclusive: bool = False
     """Whether the difference is unreliable, because the machine was overloaded or the difference changed between runs.
     """
+    later: Sequence[Mismatch] = ()
+    """The first difference in each other lane, in the order of the trace."""
 
 
 def play_here(trace: Trace, profile: Profile = DEFAULT) -> Observations:
     """Play ``trace`` on a new refjs broker with the given profile, and return the normalised replies."""
-    return observe(record_here(trace, _PREFIX, profile))
+    return observe(record_here(trace, PREFIX, profile))
 
 
 def try_here(trace: Trace, profile: Profile = DEFAULT) -> Observations:
@@ -72,26 +76,35 @@ def record_here(trace: Trace, prefix: str, profile: Profile = DEFAULT) -> Record
 
     ``prefix`` replaces the ``%`` placeholder in the trace's names and subjects.
     """
-    disk = MemoryDisk() if has_restarts(trace) else None
-    brokers: list[Broker] = []
-    setup = Setup()
-
-    def start(now: Nanos) -> Broker:
-        options = BrokerOptions(
-            server_name="refjs", profile=profile, security=security_of(setup), bounds=bounds_of(setup)
-        )
-        brokers.append(Broker(options, now=now, seed=len(brokers) + 1, disk=disk))
-        return brokers[-1]
-
-    def restart(step: Restart) -> None:
-        nonlocal setup
-        setup = step.setup or setup
-        link.restart(start, step.takes * MILLISECOND)
-
-    link = BrokerLink(start(EPOCH))
-    (recording,) = play(link, [trace], [prefix], restart=restart)
-    brokers[-1].check_invariants()
+    server = LocalServer(profile, has_disk=has_restarts(trace))
+    (recording,) = play(server.link, [trace], [prefix], restart=server.restart)
+    server.broker.check_invariants()
     return recording
+
+
+@final
+class LocalServer:
+    """A refjs broker in this process that a trace can restart and configure."""
+
+    def __init__(self, profile: Profile, *, has_disk: bool) -> None:
+        self._profile = profile
+        self._disk = MemoryDisk() if has_disk else None
+        self._setup = Setup()
+        self._starts = 0
+        self.broker = self._start(EPOCH)
+        self.link = BrokerLink(self.broker)
+
+    def _start(self, now: Nanos) -> Broker:
+        security, bounds = security_of(self._setup), bounds_of(self._setup)
+        options = BrokerOptions(server_name="refjs", profile=self._profile, security=security, bounds=bounds)
+        self._starts += 1
+        self.broker = Broker(options, now=now, seed=self._starts, disk=self._disk)
+        return self.broker
+
+    def restart(self, step: Restart) -> None:
+        """Replace the broker with one that opens the same disk."""
+        self._setup = step.setup or self._setup
+        self.link.restart(self._start, step.takes * MILLISECOND)
 
 
 def steady(trace: Trace) -> bool:

@@ -8,7 +8,8 @@ from itertools import count
 from typing import Final, Protocol, final
 
 from refjs.conform.link import Link, TargetError
-from refjs.conform.traces.play import Player, Recording, hear
+from refjs.conform.traces.play import hang_up, hear, transmit
+from refjs.conform.traces.player import Player, Recording
 from refjs.lazy_dataclass import dataclass
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 
@@ -79,8 +80,7 @@ class Stage:
             self.link.send(name, part.performer.player.cleanup())
         for name in [name for name in self._heard if name in self._leaving]:
             if not self._leaving[name].pending_answers:
-                self.link.close(name)
-                del self._leaving[name]
+                hang_up(self.link, name, self._leaving.pop(name))
         players = {name: part.performer.player for name, part in self._parts.items()} | self._leaving
         self._heard = dict.fromkeys(hear(self.link, players, self._look)) if players else {}
         return {name: part.performer.player.recording for name, part in ended.items()}
@@ -97,9 +97,7 @@ class Stage:
             part.begun = True
             player.begin(now, self.ahead)
         if not player.finished:
-            data = part.performer.turn(now)
-            if data:
-                self.link.send(name, data)
+            transmit(self.link, name, player, part.performer.turn(now))
         return player.finished
 
     def clear(self, timeout: Nanos = _TIMEOUT) -> None:

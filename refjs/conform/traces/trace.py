@@ -13,13 +13,14 @@ Subjects and payloads can contain these placeholders:
   to that step.
 - ``{pin}`` stands for the pin ID that the server assigned most recently.
 - ``{@500}`` stands for the timestamp 500 ms after the start of the trace.
+- ``{time lane}`` stands for the timestamp of the stored message in the STREAM.MSG.GET response of that step.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from pathlib import Path
-from typing import Final, TypeAlias, final
+from typing import Annotated, Final, TypeAlias, final
 
 import msgspec
 
@@ -37,6 +38,13 @@ REST: Final = "rest"
 settled.
 """
 
+ARCHIVE: Final = "archive"
+"""The name prefix that marks a subscription to a backup. Each server writes other bytes, so only the end is compared."""
+
+_BYTES_MAX: Final = 64 << 20
+"""The largest number of payload bytes that one step may send."""
+_Repetitions: TypeAlias = Annotated[int, msgspec.Meta(ge=1, le=1 << 21)]
+
 
 class TraceError(Exception):
     """A trace file or a state file is unreadable or invalid. The exception message is one sentence."""
@@ -48,13 +56,19 @@ class _Step(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
     at: int
     account: str = ""
     """The account whose connection performs the step, or an empty string for the first or only account."""
+    client: str = ""
+    """The name of a further connection to that account, or an empty string for the account's main connection.
+
+    The first step of a client opens its connection. After the connection has closed, only ``Connect`` opens it again.
+    """
 
 
 @final
 class Request(_Step, frozen=True, kw_only=True, tag="request"):
     """A step that publishes ``json`` or ``text`` on ``subject`` and records the replies under the name ``lane``.
 
-    If ``lane`` is empty, the message has no reply subject.
+    If ``lane`` is empty, the message has no reply subject. The payload is ``text`` repeated ``repeat`` times. The
+    message is published ``copies`` times in one write, and only the last copy has the reply subject.
     """
 
     lane: str = ""
@@ -62,6 +76,8 @@ class Request(_Step, frozen=True, kw_only=True, tag="request"):
     headers: dict[str, str] = {}
     json: Json = None
     text: str = ""
+    repeat: _Repetitions = 1
+    copies: _Repetitions = 1
 
 
 @final
@@ -75,9 +91,10 @@ class Subscribe(_Step, frozen=True, kw_only=True, tag="subscribe"):
 
 @final
 class Unsubscribe(_Step, frozen=True, kw_only=True, tag="unsubscribe"):
-    """A step that cancels the subscription whose name is ``lane``."""
+    """A step that cancels the subscription whose name is ``lane``, at once or after ``max`` messages in all."""
 
     lane: str
+    max: int = 0
 
 
 @final
@@ -122,7 +139,46 @@ class Restart(_Step, frozen=True, kw_only=True, tag="restart"):
     setup: Setup | None = None
 
 
-Step: TypeAlias = Request | Subscribe | Unsubscribe | Ack | Confirm | Restart
+@final
+class Connect(_Step, frozen=True, kw_only=True, tag="connect"):
+    """A step that gives ``client`` a new connection, with ``options`` added to the usual CONNECT options.
+
+    ``lane`` records the connection's ``+OK`` and ``-ERR`` lines, its end, and the messages for subscriptions that
+    ``Send`` has made.
+    """
+
+    lane: str
+    options: dict[str, Json] = {}
+
+
+@final
+class Disconnect(_Step, frozen=True, kw_only=True, tag="disconnect"):
+    """A step that closes the connection of ``client``. It records nothing, so ``lane`` is empty."""
+
+    lane: str = ""
+
+
+@final
+class Send(_Step, frozen=True, kw_only=True, tag="send"):
+    """A step that writes ``text`` to the connection of ``client``. ``lane`` takes over from the lane of ``Connect``."""
+
+    lane: str
+    text: str
+
+
+@final
+class Upload(_Step, frozen=True, kw_only=True, tag="upload"):
+    """A step that sends the backup that the subscription ``archive`` has received, and records the final reply.
+
+    ``restore`` names the STREAM.RESTORE request whose response has the subject for the upload.
+    """
+
+    lane: str
+    archive: str
+    restore: str
+
+
+Step: TypeAlias = Request | Subscribe | Unsubscribe | Ack | Confirm | Restart | Connect | Disconnect | Send | Upload
 
 
 @final
@@ -131,6 +187,10 @@ class Trace(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tru
 
     steps: Sequence[Step]
     end: int
+
+
+_DECODER: Final = msgspec.json.Decoder(Trace)
+"""Created at import, because msgspec can crash if two threads analyse the same types at once."""
 
 
 def has_restarts(trace: Trace) -> bool:
@@ -163,7 +223,7 @@ def encode(trace: Trace) -> str:
 def decode(data: bytes | str, name: str = "the trace") -> Trace:
     """Parse a trace from JSON. Raise ``TraceError`` if the trace is invalid."""
     try:
-        trace = msgspec.json.decode(data, type=Trace)
+        trace = _DECODER.decode(data)
     except (msgspec.DecodeError, RecursionError) as error:
         raise TraceError(f"{name} is not a valid trace: {error}.") from error
     times = [step.at for step in trace.steps]
@@ -175,6 +235,10 @@ def decode(data: bytes | str, name: str = "the trace") -> Trace:
             others = [account.name for account in step.setup.accounts[1:]]
         elif step.account and step.account not in others:
             raise TraceError(f"{name} is not a valid trace: no set-up has {step.account!r} as a further account.")
+        if isinstance(step, Connect | Disconnect | Send) and not step.client:
+            raise TraceError(f"{name} is not a valid trace: the step at {step.at} ms must name a client.")
+        if isinstance(step, Request) and (len(step.subject) + len(step.text) * step.repeat) * step.copies > _BYTES_MAX:
+            raise TraceError(f"{name} is not a valid trace: the step at {step.at} ms sends more than 64 MiB.")
     return trace
 
 

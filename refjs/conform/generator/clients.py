@@ -1,0 +1,120 @@
+"""Operations of the core protocol: connecting, subscribing, publishing, and writing operations in unusual ways."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from refjs.conform.generator.draft import Draft, Option
+from refjs.conform.matching import Json
+from refjs.conform.traces.compare import MEMBER, UNORDERED
+from refjs.conform.traces.run import PREFIX
+from refjs.conform.traces.trace import Connect, Disconnect, Request, Send, Unsubscribe
+
+CLIENTS: Final = ("a", "b")
+_RAW: Final = "raw"
+"""The client that writes operations itself. Its connection may be closed for that, so it does nothing else."""
+_SUBJECTS: Final = ("k%.a", "k%.a", "k%.b", "k%.a.b", "k%.a.b.c", "k%")
+_PATTERNS: Final = (*_SUBJECTS, "k%.*", "k%.>", "k%.*.b", "k%.a.>", "k%.*.*", "k%.a.*.c")
+_ODD_SUBJECTS: Final = ("k%.*", "k%.>", "k%..a", "k%.a.", "k%.a*", "k%.>a", "k%.é")
+_OPTIONS: Final = ("verbose", "pedantic", "echo", "headers", "no_responders")
+_PAYLOADS: Final = ("", "x", "hello", "two\r\nlines", "MSG a 1 0\r\n", "\x00é")
+_MAX_PAYLOAD: Final = 1 << 20
+
+
+def _connect_options(draft: Draft) -> dict[str, Json]:
+    options: dict[str, Json] = {name: draft.happens(0.5) for name in _OPTIONS if draft.has(f"CONNECT {name}", 0.4)}
+    if not draft.has(Option.HEADERS):
+        options["headers"] = False
+    if not options.get("headers", True) and not draft.is_odd():
+        options["no_responders"] = False
+    return options
+
+
+def connect(draft: Draft) -> None:
+    """Give a client a new connection. A client of JetStream keeps the usual options, because it needs its replies."""
+    client, options = (
+        draft.client or draft.pick(*CLIENTS),
+        {} if draft.has(Option.JETSTREAM) else _connect_options(draft),
+    )
+    draft.add(Connect(at=draft.now, client=client, lane=draft.lane("connection"), options=options))
+    _forget_subscriptions(draft, client)
+
+
+def disconnect(draft: Draft) -> None:
+    """Close a client's connection with everything that is waiting on it, and connect again."""
+    if draft.client:
+        draft.add(Disconnect(at=draft.now, client=draft.client))
+        connect(draft)
+
+
+def _forget_subscriptions(draft: Draft, client: str) -> None:
+    for kind in ("subscriptions", "push subscriptions", "core subscriptions"):
+        draft.noted(f"{kind} {client}").clear()
+
+
+def _pattern(draft: Draft) -> str:
+    return draft.pick(*(_ODD_SUBJECTS if draft.is_odd() else _PATTERNS))
+
+
+def subscribe(draft: Draft) -> None:
+    """Subscribe to a subject."""
+    lane = draft.subscribe(draft.pick(*_PATTERNS))
+    draft.noted(f"core subscriptions {draft.client}").append(lane)
+
+
+def join_queue_group(draft: Draft) -> None:
+    """Add two members to a new queue group. Chance decides which one gets a message, so they are compared as one."""
+    subject, name = draft.pick(*_PATTERNS), draft.lane("queue")
+    for member in range(2):
+        draft.subscribe(subject, name, lane=f"{UNORDERED} {name}{MEMBER}{member}")
+
+
+def unsubscribe(draft: Draft) -> None:
+    """Cancel a subscription, at once or after a number of messages."""
+    lanes = draft.noted(f"core subscriptions {draft.client}")
+    if lanes:
+        draft.add(Unsubscribe(at=draft.now, lane=str(draft.pick(*lanes)), max=draft.pick(0, 0, 1, 2, 3)))
+
+
+def publish(draft: Draft) -> None:
+    """Publish a message that no stream stores, with or without headers and a reply subject."""
+    headers = {"A": draft.pick("1", "", "a b")} if draft.has(Option.HEADERS) and draft.happens(0.25) else {}
+    subject, text, repeat = draft.pick(*(_ODD_SUBJECTS if draft.is_odd() else _SUBJECTS)), draft.pick(*_PAYLOADS), 1
+    if draft.has(Option.LARGE) and draft.happens(0.2):
+        text, repeat = "x", draft.pick(511, 512, 65_536, 70_000)
+    lane, copies = draft.lane(draft.pick("", "", "core")), draft.pick(1, 1, 1, 3)
+    draft.add(
+        Request(at=draft.now, lane=lane, subject=subject, headers=headers, text=text, repeat=repeat, copies=copies)
+    )
+
+
+def write_operations(draft: Draft) -> None:
+    """Write a few operations in any spelling that the protocol allows. With boundary values, one may be malformed."""
+    draft.add(Connect(at=draft.now, client=_RAW, lane=draft.lane("connection"), options=_connect_options(draft)))
+    for _ in range(draft.pick(2, 4, 6)):
+        lane = f"{UNORDERED} {draft.lane('written')}"
+        draft.add(Send(at=draft.now, client=_RAW, lane=lane, text=_operation(draft)))
+    draft.add(Disconnect(at=draft.now, client=_RAW))
+
+
+def _operation(draft: Draft) -> str:
+    sid, subject, payload = draft.pick("s", "s", "t", "é"), draft.pick(*_SUBJECTS), draft.pick("", "x", "a\r\nb", "%")
+    size, block = len(payload.replace("%", PREFIX)), "NATS/1.0\r\nA: 1\r\n\r\n"
+    reply = [draft.pick("k%.b", "$JS.ACK.x", "_GR_.x") if draft.is_odd() else "k%.b"] * draft.happens(0.3)
+    with_headers = ["HPUB", subject, *reply, str(len(block)), str(len(block) + size)], f"{block}{payload}\r\n"
+    words, body = draft.pick(
+        (["SUB", _pattern(draft), sid], ""),
+        (["SUB", _pattern(draft), f"q{len(draft.steps)}", sid], ""),
+        (["UNSUB", sid, *[draft.pick("1", "2")] * draft.happens(0.5)], ""),
+        (["PUB", subject, *reply, str(size)], f"{payload}\r\n"),
+        (["PUB", subject, *reply, str(size)], f"{payload}\r\n"),
+        *[with_headers] * draft.has(Option.HEADERS),
+        ([draft.pick("PING", "PONG")], ""),
+    )
+    if draft.is_odd(0.25):
+        return (
+            draft.pick("FOO", "PUB", "SUB k%", "PUB k% x", "PUB k% -1", f"PUB k% {_MAX_PAYLOAD + 1}", "PUB k% 1\r\nxy")
+            + "\r\n"
+        )
+    words[0] = draft.pick(str.upper, str.upper, str.lower, str.title)(words[0])
+    return draft.pick(" ", " ", "\t", "  ").join(words) + draft.pick("", "", " ") + "\r\n" + body

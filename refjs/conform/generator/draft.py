@@ -1,0 +1,205 @@
+"""Defines ``Draft``, which holds an unfinished random trace, its enabled features and the state that it has reached."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Mapping, Sequence
+from enum import StrEnum, unique
+from random import Random
+from typing import Final, TypeVar, final
+
+from msgspec.structs import replace
+
+from refjs.conform.families.needs import applies_to
+from refjs.conform.generator.rehearsal import Rehearsal
+from refjs.conform.matching import Json
+from refjs.conform.traces.builder import Object, TraceBuilder
+from refjs.conform.traces.run import PREFIX
+from refjs.conform.traces.trace import MARK, Restart, Step, Trace
+from refjs.jetstream.streams.stream_host import StreamHost
+from refjs.types.profile import Profile
+
+_T = TypeVar("_T")
+
+_PACE: Final = 12
+_TIMED_PACE: Final = 15
+_RESTART_PACE: Final = 30
+"""Traces with restarts are not slowed down at first, so their steps are further apart."""
+_SETTLE: Final = 60
+_BEFORE_TIMER: Final = 25
+_AFTER_TIMER: Final = 45
+_AFTER_EXPIRY: Final = 130
+"""How many ms a step keeps away from a timer, whose order on a real server would otherwise be a matter of chance."""
+_TIMERS_AVOIDED: Final = 6
+_ATTEMPTS: Final = 4
+_KEEPS_REFUSED: Final = 0.2
+"""The probability that a refused request stays in the trace, instead of being drawn again."""
+
+
+@unique
+class Option(StrEnum):
+    """The independent options of a trace."""
+
+    JETSTREAM = "jetstream"
+    CONSUMERS = "consumers"
+    COPIES = "mirrors and sources"
+    CORE = "core protocol"
+    HEADERS = "headers"
+    FILE = "file storage"
+    COMPRESSION = "compression"
+    LARGE = "large messages"
+    CLIENTS = "concurrent clients"
+    BACKUP = "backup and restore"
+    BOUNDARIES = "boundary values"
+    TIME = "time"
+    RESTARTS = "restarts"
+    SECOND_RESTART = "second restart"
+    KILL = "kill"
+    SECOND_KILL = "second kill"
+    ACCOUNTS = "accounts"
+    IMPORTS = "imports"
+
+
+_ODDS: Final = {
+    Option.JETSTREAM: 0.92,
+    Option.CONSUMERS: 0.6,
+    Option.COPIES: 0.18,
+    Option.CORE: 0.12,
+    Option.HEADERS: 0.9,
+    Option.COMPRESSION: 0.2,
+    Option.LARGE: 0.08,
+    Option.CLIENTS: 0.15,
+    Option.BACKUP: 0.08,
+    Option.BOUNDARIES: 0.25,
+    Option.TIME: 0.35,
+    Option.RESTARTS: 0.2,
+    Option.SECOND_RESTART: 0.3,
+    Option.ACCOUNTS: 0.1,
+}
+"""The probability of each option that is not enabled in every second trace."""
+
+
+@final
+class Draft(TraceBuilder):
+    """The random trace with the given seed and number. ``fixed`` decides some features instead of chance."""
+
+    def __init__(self, seed: int, number: int, profile: Profile, fixed: Mapping[str, bool]) -> None:
+        self.chance = Random(f"{seed}/{number}")  # noqa: S311 - not a secret
+        self.profile = profile
+        self._features: dict[str, bool] = {each: self.happens(_ODDS.get(each, 0.5)) for each in Option}
+        self._features.update(fixed)
+        self.is_timed = self.has(Option.TIME)
+        restarts = self.has(Option.RESTARTS) or self.has(Option.ACCOUNTS)
+        super().__init__(_RESTART_PACE if restarts else _TIMED_PACE if self.is_timed else _PACE, _SETTLE)
+        self.rehearsal = Rehearsal(profile, has_disk=restarts)
+        self.client = ""
+        """The client that performs the next steps."""
+        self.stream_name = "%S"
+        """The stream that the current operation is about. It may not exist."""
+        self.configs: dict[tuple[str, str], Object] = {}
+        """The accepted configuration of each stream and each ``<stream>.<consumer>``, keyed by account and name."""
+        self.settings: list[str] = []
+        """The flags of a stream that the enabled operations need."""
+        self.notes: dict[str, list[Json]] = {}
+        """What the operations remember for later ones, such as the open subscriptions."""
+
+    # -- chance -------------------------------------------------------------------------------------------------
+
+    def has(self, feature: str, probability: float = 0.5) -> bool:
+        """Return whether the trace enables ``feature``. The first call decides that for the whole trace."""
+        if feature not in self._features:
+            self._features[feature] = self.happens(probability)
+        return self._features[feature]
+
+    def options(self) -> frozenset[Option]:
+        """Return the enabled options."""
+        return frozenset(each for each in Option if self._features[each])
+
+    def happens(self, probability: float) -> bool:
+        """Return True with the given probability."""
+        return self.chance.random() < probability
+
+    def pick(self, *choices: _T) -> _T:
+        """Return one of the arguments."""
+        return self.chance.choice(choices)
+
+    def is_odd(self, probability: float = 0.06) -> bool:
+        """Return whether the next value should lie on or just outside a boundary."""
+        return self.has(Option.BOUNDARIES) and self.happens(probability)
+
+    # -- state --------------------------------------------------------------------------------------------------
+
+    def streams(self) -> Mapping[str, StreamHost]:
+        """Return the existing streams of the current account."""
+        return self.rehearsal.streams(self.account)
+
+    @property
+    def stream(self) -> StreamHost | None:
+        """The stream that the current operation is about, if it exists."""
+        return self.streams().get(self.stream_name)
+
+    @property
+    def config(self) -> Object:
+        """The configuration that the trace gave the current stream."""
+        return self.configs.get((self.account, self.stream_name), {})
+
+    def noted(self, kind: str) -> list[Json]:
+        """Return the list of notes of one kind for the current account."""
+        return self.notes.setdefault(f"{self.account} {kind}", [])
+
+    def reply(self, lane: str) -> Object:
+        """Return the JSON object with which refjs first answered a request, or an empty object."""
+        heard = self.rehearsal.player.recording.lanes.get(lane)
+        text = heard[0].message.payload.decode(errors="replace") if heard else ""
+        return json.loads(text.replace(PREFIX, MARK)) if text.startswith('{"type"') else {}
+
+    # -- steps --------------------------------------------------------------------------------------------------
+
+    def add(self, step: Step) -> None:
+        """Append and play ``step``, unless it uses a feature that the release lacks."""
+        if not applies_to(Trace(steps=[step], end=0), self.profile):
+            return
+        client = "" if isinstance(step, Restart) else step.client or self.client
+        super().add(replace(step, client=client) if client else step)
+        self.rehearsal.play(self.steps[-1])
+        self._avoid_timers()
+
+    def wait(self, ms: int) -> None:
+        super().wait(ms)
+        self._avoid_timers()
+
+    def _avoid_timers(self) -> None:
+        """Bring the server up to the time of the next step, and postpone that step if a timer is close to it."""
+        for _ in range(_TIMERS_AVOIDED if self.is_timed else 0):
+            due = self.rehearsal.next_deadline()
+            if due is None or due > self.now + _BEFORE_TIMER:
+                break
+            expires = any(host.replica.stream.next_deadline() for host in self.streams().values())
+            self.rehearsal.wait_until(due)
+            self.now = max(self.now, due + (_AFTER_EXPIRY if expires else _AFTER_TIMER))
+        self.rehearsal.wait_until(self.now - 1)
+
+    def attempt(self, send: Callable[[], str]) -> str:
+        """Call ``send`` until refjs accepts the one API request that it makes, and return that request's lane.
+
+        Most refused requests are removed from the trace. The result is empty if no request was accepted.
+        """
+        for _ in range(_ATTEMPTS):
+            count, now = len(self.steps), self.now
+            lane = send()
+            if len(self.steps) == count:
+                continue
+            if "error" not in self.reply(lane):
+                return lane
+            if self.happens(_KEEPS_REFUSED):
+                break
+            if self.now == now + self._pace:  # Otherwise, the server has already passed a timer.
+                self.steps.pop()
+                self.rehearsal.retract()
+                self.now = now
+        return ""
+
+
+def lanes_of(notes: Sequence[Json]) -> list[str]:
+    """Return notes that are names as strings."""
+    return [str(each) for each in notes]

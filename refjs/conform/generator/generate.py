@@ -1,0 +1,170 @@
+"""Builds a random trace from a seed and a trace number."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Final, NamedTuple
+
+from refjs.conform.generator import clients, consumers, publishes, servers, streams, values
+from refjs.conform.generator.draft import Draft, Option
+from refjs.conform.traces.compare import UNORDERED
+from refjs.conform.traces.player import Recording
+from refjs.conform.traces.trace import Trace
+from refjs.types.profile import DEFAULT, Profile
+
+_LENGTHS: Final = (8, 14, 14, 22, 22, 34)
+_DURATION_MAX: Final = 7_000
+_TIMED_DURATION_MAX: Final = 2_500
+"""No operation starts after this many ms. An atomic batch would time out, and a timed trace would be slow to play."""
+
+
+class Operation(NamedTuple):
+    """A kind of step. A trace that has ``option`` enables it with the probability ``odds``."""
+
+    perform: Callable[[Draft], None]
+    option: Option
+    weight: float
+    odds: float = 0.5
+    setting: str = ""
+    """The flag of a stream that the operation needs."""
+    reads: bool = False
+    """Whether the operation leaves the messages and the settings of all streams as they are."""
+
+
+OPERATIONS: Final = (
+    Operation(publishes.publish, Option.JETSTREAM, 14, 1),
+    Operation(publishes.publish_burst, Option.JETSTREAM, 2, 0.3),
+    Operation(publishes.publish_atomic_batch, Option.HEADERS, 7, 0.15, "allow_atomic"),
+    Operation(publishes.publish_fast_batch, Option.JETSTREAM, 7, 0.1, "allow_batched"),
+    Operation(publishes.publish_schedule, Option.HEADERS, 4, 0.1, "allow_msg_schedules"),
+    Operation(streams.create_stream, Option.JETSTREAM, 1),
+    Operation(streams.update_stream, Option.JETSTREAM, 3),
+    Operation(streams.delete_stream, Option.JETSTREAM, 0.7, 0.2),
+    Operation(streams.purge_stream, Option.JETSTREAM, 3),
+    Operation(streams.delete_message, Option.JETSTREAM, 4),
+    Operation(streams.get_stream_info, Option.JETSTREAM, 2, reads=True),
+    Operation(streams.get_message, Option.JETSTREAM, 3, 0.4, reads=True),
+    Operation(streams.get_directly, Option.JETSTREAM, 5, 0.25, "allow_direct", reads=True),
+    Operation(streams.list_streams, Option.JETSTREAM, 1, 0.1, reads=True),
+    Operation(streams.get_account_info, Option.ACCOUNTS, 2, 0.8, reads=True),
+    Operation(streams.ask_cluster, Option.BOUNDARIES, 1, 0.1, reads=True),
+    Operation(streams.back_up_and_restore, Option.BACKUP, 2, 1),
+    Operation(consumers.create_consumer, Option.CONSUMERS, 3, 1),
+    Operation(consumers.update_consumer, Option.CONSUMERS, 3),
+    Operation(consumers.delete_consumer, Option.CONSUMERS, 1, 0.35),
+    Operation(consumers.pull, Option.CONSUMERS, 10, 1),
+    Operation(consumers.acknowledge, Option.CONSUMERS, 10, 0.85),
+    Operation(consumers.get_consumer_info, Option.CONSUMERS, 4, 0.8, reads=True),
+    Operation(consumers.list_consumers, Option.CONSUMERS, 1, 0.15, reads=True),
+    Operation(consumers.pause_consumer, Option.CONSUMERS, 2, 0.15),
+    Operation(consumers.unpin_client, Option.CONSUMERS, 1, 0.2),
+    Operation(consumers.reset_consumer, Option.CONSUMERS, 2, 0.2),
+    Operation(consumers.answer_flow_control, Option.CONSUMERS, 1, 0.3),
+    Operation(consumers.unsubscribe, Option.CONSUMERS, 2, 0.4, reads=True),
+    Operation(clients.disconnect, Option.CLIENTS, 2, 0.7, reads=True),
+    Operation(clients.subscribe, Option.CORE, 5, 1, reads=True),
+    Operation(clients.join_queue_group, Option.CORE, 1.5, reads=True),
+    Operation(clients.unsubscribe, Option.CORE, 2, 0.7, reads=True),
+    Operation(clients.publish, Option.CORE, 10, 1, reads=True),
+    Operation(clients.write_operations, Option.CORE, 2, reads=True),
+    Operation(servers.pass_time, Option.TIME, 7, 1),
+)
+_WITHOUT_JETSTREAM: Final = (Option.CORE, Option.CLIENTS)
+
+
+class Generated(NamedTuple):
+    """A random trace, the options that it enables, and the replies that refjs sent while it was drawn."""
+
+    trace: Trace
+    options: frozenset[Option]
+    recording: Recording
+
+
+def generate(seed: int, number: int, fixed: Mapping[str, bool] | None = None, profile: Profile = DEFAULT) -> Generated:
+    """Return the random trace with this seed and number, which uses only the features of the release ``profile``.
+
+    ``fixed`` enables or disables options, and chance decides the others. The trace also depends on the behaviour of
+    refjs, so another version of refjs may generate other steps.
+    """
+    draft = Draft(seed, number, profile, fixed or {})
+    operations = _enabled_operations(draft)
+    count = draft.pick(*_LENGTHS)
+    kills = [draft.has(Option.KILL), *[draft.has(Option.SECOND_KILL)] * draft.has(Option.SECOND_RESTART)]
+    restarts = sorted(draft.chance.sample(range(2, count), len(kills))) if draft.has(Option.RESTARTS) else []
+    _begin(draft)
+    for position in range(count):
+        if position in restarts:
+            servers.restart(draft, kill=kills[restarts.index(position)])
+            _audit(draft)
+        if draft.now < (_TIMED_DURATION_MAX if draft.is_timed else _DURATION_MAX):
+            _perform(draft, operations)
+    if draft.is_timed:
+        servers.pass_time(draft)
+    _audit(draft)
+    trace = draft.trace()
+    draft.rehearsal.wait_until(trace.end)
+    return Generated(trace, draft.options(), draft.rehearsal.player.recording)
+
+
+def _enabled_operations(draft: Draft) -> list[Operation]:
+    if draft.has(Option.JETSTREAM):
+        possible = [each for each in OPERATIONS if draft.has(each.option)]
+    else:
+        possible = [each for each in OPERATIONS if each.option in _WITHOUT_JETSTREAM]
+    enabled = [
+        each
+        for each in possible
+        if values.enables(draft, each.perform.__qualname__ + each.option, each.setting, each.odds)
+    ]
+    draft.settings = [each.setting for each in enabled if each.setting]
+    return enabled
+
+
+def _begin(draft: Draft) -> None:
+    if draft.has(Option.ACCOUNTS):
+        servers.set_up_accounts(draft)
+    if not draft.has(Option.JETSTREAM):
+        for draft.client in clients.CLIENTS:
+            clients.connect(draft)
+            clients.subscribe(draft)
+        return
+    if draft.has("republished messages", 0.7):
+        draft.subscribe("r%.>", lane=f"{UNORDERED} republished")
+    if draft.has(Option.CONSUMERS) and draft.has("advisories", 0.4):
+        # The consumers of mirrors and sources have random names.
+        draft.subscribe("$JS.EVENT.*.CONSUMER.*.%S.C", lane=f"{UNORDERED} advisories")
+    streams.create_stream(draft)
+    for _ in range(draft.pick(0, 0, 2, 4, 6)):
+        publishes.publish(draft)
+
+
+def _perform(draft: Draft, operations: list[Operation]) -> None:
+    """Choose an account, a client, a stream and an operation that suits the state, and perform the operation."""
+    has_jetstream = draft.has(Option.JETSTREAM)
+    draft.account = servers.OTHER_ACCOUNT if draft.has(Option.ACCOUNTS) and draft.happens(0.25) else ""
+    further = clients.CLIENTS if draft.has(Option.CLIENTS) or not has_jetstream else ()
+    draft.client = draft.pick(*[""] * has_jetstream, *further)
+    existing = list(draft.streams())
+    draft.stream_name = draft.pick(existing[0], *existing) if existing and draft.happens(0.99) else "%S"
+    operation = draft.chance.choices(operations, [each.weight for each in operations])[0]
+    perform = operation.perform
+    lacks_copy = draft.has(Option.COPIES) and streams.COPY not in existing and draft.happens(0.3)
+    if has_jetstream and (lacks_copy or ("%S" not in existing and draft.happens(0.9))):
+        perform = streams.create_stream
+    elif operation.option is Option.CONSUMERS and not consumers.has_consumers(draft) and draft.happens(0.95):
+        perform = consumers.create_consumer
+    perform(draft)
+    if perform is streams.create_stream or not operation.reads:
+        streams.await_copies(draft)
+
+
+def _audit(draft: Draft) -> None:
+    """Request the state of every stream and consumer, so that a difference that no reply has shown comes to light."""
+    draft.client = ""
+    for draft.account in ("", servers.OTHER_ACCOUNT) if draft.has(Option.ACCOUNTS) else ("",):
+        streams.await_copies(draft)
+        for draft.stream_name in list(draft.streams()):
+            draft.look(draft.stream_name, "info")
+            consumers.audit_consumers(draft)
+            for seq in values.stored(draft)[-1:]:
+                draft.ask(f"STREAM.MSG.GET.{draft.stream_name}", {"seq": seq}, "get")

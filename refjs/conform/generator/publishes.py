@@ -1,0 +1,158 @@
+"""Operations that publish to streams: single messages, bursts, batches and schedules."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from typing import Final
+
+from refjs.conform.generator import values
+from refjs.conform.generator.draft import Draft, Option
+from refjs.conform.traces.run import PREFIX
+from refjs.conform.traces.trace import MARK, Request
+from refjs.subject.grammar import matches
+
+_PAYLOADS: Final = ("", "x", "x", "hello", "a longer message, of 36 characters..")
+_SIZES: Final = (600, 5_000, 20_000, 70_000)
+_PAST: Final = "@at 2020-01-01T00:00:00Z"
+_FIRED_MS: Final = 700
+"""The time within which a server publishes a scheduled message that is already due."""
+_ODD_VALUES: Final = ("", " ", "x", "0", "-1", "+1", "1.5", " 1", "18446744073709551616")
+
+
+def _last_seq_on(draft: Draft, pattern: str) -> int:
+    stream, wanted = draft.stream, pattern.replace(MARK, PREFIX).encode()
+    messages = () if stream is None else stream.replica.stream.store.messages()
+    return max((each.seq for each in messages if matches(wanted, each.subject)), default=0)
+
+
+def _near(draft: Draft, seq: int) -> str:
+    return str(seq if draft.happens(0.75) else draft.pick(0, max(seq - 1, 0), seq + 1))
+
+
+def _ttl(draft: Draft) -> str:
+    return draft.pick("1s", "1", "2s", "never") if draft.is_timed else draft.pick("1h", "3600", "never", "0")
+
+
+def _one_of(*choices: str) -> Callable[[Draft, str], str]:
+    return lambda draft, _: draft.pick(*choices)
+
+
+HEADERS: Final[Mapping[str, Callable[[Draft, str], str]]] = {
+    "Nats-Msg-Id": _one_of("1", "2", "3", "4"),
+    "Nats-Expected-Stream": lambda draft, _: draft.stream_name if draft.happens(0.8) else "%N",
+    "Nats-Expected-Last-Sequence": lambda draft, _: _near(draft, values.last_seq(draft)),
+    "Nats-Expected-Last-Subject-Sequence": lambda draft, subject: _near(draft, _last_seq_on(draft, subject)),
+    "Nats-Expected-Last-Subject-Sequence-Subject": lambda draft, _: values.pattern(draft),
+    "Nats-Expected-Last-Msg-Id": _one_of("1", "2"),
+    "Nats-Rollup": _one_of("sub", "sub", "sub", "all"),
+    "Nats-TTL": lambda draft, _: _ttl(draft),
+    "Nats-Incr": _one_of("1", "+2", "-3", "99999999999999999999"),
+    "KV-Operation": _one_of("PURGE", "DEL"),
+    "Nats-Marker-Reason": _one_of("MaxAge", "Purge"),
+    "Nats-Stream-Source": _one_of("O 1 > > a"),
+    "Nats-Counter-Sources": _one_of('{"O":{"a":"1"}}'),
+    "Nats-Required-Api-Level": _one_of("1", "99"),
+    "X": _one_of("y", "Nats-Msg-Id: 1"),
+}
+"""The headers of a publish, each with a function that draws its value for a subject."""
+SCHEDULE_HEADERS: Final[Mapping[str, Callable[[Draft, str], str]]] = {
+    "Nats-Schedule-Source": lambda draft, _: values.stored_subject(draft),
+    "Nats-Schedule-TTL": lambda draft, _: _ttl(draft),
+    "Nats-Schedule-Rollup": _one_of("sub", "sub", "all"),
+    "Nats-Schedule-Time-Zone": _one_of("UTC", "Nowhere"),
+}
+_ALLOWED_BY: Final = {
+    "Nats-Rollup": ("allow_rollup_hdrs", 0.25),
+    "Nats-TTL": ("allow_msg_ttl", 0.4),
+    "Nats-Incr": ("allow_msg_counter", 0.9),
+}
+"""The headers that a stream must allow, with the probability that a publish then has them."""
+
+
+def _draw_headers(draft: Draft, subject: str, table: Mapping[str, Callable[[Draft, str], str]]) -> dict[str, str]:
+    headers: dict[str, str] = {}
+    for name, draw in table.items() if draft.has(Option.HEADERS) else ():
+        setting, odds = _ALLOWED_BY.get(name, ("", 0.0))
+        if not draft.config.get(setting):
+            odds = (0.05 if setting else 0.35) * values.enables(draft, name, name, 0.15)
+        if odds and draft.happens(odds):
+            spelling = draft.pick(name.lower(), f"X-{name}", f"{name}-X") if draft.is_odd() else name
+            headers[spelling] = draft.pick(*_ODD_VALUES) if draft.is_odd(0.15) else draw(draft, subject)
+    other = headers.get("Nats-Expected-Last-Subject-Sequence-Subject")
+    if other is not None and draft.happens(0.85):
+        headers["Nats-Expected-Last-Subject-Sequence"] = _near(draft, _last_seq_on(draft, other))
+    return headers
+
+
+def _send(draft: Draft, lane: str, extra: Mapping[str, str], copies: int = 1, subject: str = "") -> dict[str, str]:
+    """Publish to the current stream with random headers besides ``extra``, and return all headers."""
+    subject = subject or values.literal(draft)
+    headers = {**_draw_headers(draft, subject, HEADERS), **extra}
+    text, repeat = "" if "Nats-Incr" in headers and draft.happens(0.95) else draft.pick(*_PAYLOADS), 1
+    if text and draft.has(Option.LARGE) and draft.happens(0.5):
+        text, repeat = "x", draft.pick(*_SIZES)
+    draft.add(
+        Request(at=draft.now, lane=lane, subject=subject, headers=headers, text=text, repeat=repeat, copies=copies)
+    )
+    return headers
+
+
+def publish(draft: Draft) -> None:
+    """Publish one message, which nearly always asks for an acknowledgement."""
+    _send(draft, draft.lane("ask" if draft.happens(0.95) else ""), {})
+
+
+def publish_burst(draft: Draft) -> None:
+    """Publish the same message several times in one write."""
+    _send(draft, draft.lane("ask"), {}, draft.pick(2, 3, 5, 12, 30))
+
+
+def publish_atomic_batch(draft: Draft) -> None:
+    """Publish some messages of an atomic batch. A batch can stay open while other operations run."""
+    for name, sequence, is_last in _continue_batch(draft, "atomic batch"):
+        headers = {"Nats-Batch-Id": name, "Nats-Batch-Sequence": str(sequence)}
+        if is_last:
+            headers["Nats-Batch-Commit"] = draft.pick("1", "1", "1", "eob")
+        if draft.is_odd():
+            headers[draft.pick(*headers)] = draft.pick(*_ODD_VALUES, "b" * 65)
+        _send(draft, draft.lane("batch" if is_last or draft.happens(0.7) else ""), headers)
+
+
+def publish_fast_batch(draft: Draft) -> None:
+    """Publish some messages of a fast batch, whose reply subjects control it (STR-FST-001)."""
+    flow, gaps = 1 if draft.has("small flow") else 10, "ok" if draft.has("gaps allowed") else "fail"
+    for name, sequence, is_last in _continue_batch(draft, "fast batch") if draft.profile.fast_batches else ():
+        operation = draft.pick(2, 2, 3) if is_last else int(sequence > 1) if draft.happens(0.93) else 4
+        tokens = [name, str(flow), gaps, str(sequence), str(operation)]
+        if draft.is_odd():
+            tokens[draft.chance.randrange(len(tokens))] = draft.pick("0", "-1", "x", "65536", "b" * 65)
+        _send(draft, f"{draft.lane('fast')}.{'.'.join(tokens)}.$FI", {})
+
+
+def _continue_batch(draft: Draft, kind: str) -> list[tuple[str, int, bool]]:
+    """Return the ID and the batch sequence of the next messages of a batch, and whether each one commits it."""
+    notes = draft.noted(f"{kind} {draft.stream_name}")
+    name, sequence = (str(notes.pop()), int(str(notes.pop()))) if notes else (f"b{len(draft.steps)}", 0)
+    count, commits, messages = draft.pick(1, 2, 2, 3, 4), draft.happens(0.8), list[tuple[str, int, bool]]()
+    for number in range(1, count + 1):
+        sequence += 1 if draft.happens(0.94) else draft.pick(0, 2)
+        messages.append((name, sequence, commits and number == count))
+    if not commits:
+        notes += [sequence, name]
+    return messages
+
+
+def publish_schedule(draft: Draft) -> None:
+    """Publish or cancel a schedule. Unless the trace depends on time, only a schedule for the past fires."""
+    subject, scheduled = values.literal(draft), draft.noted("schedules")
+    if scheduled and draft.happens(0.2):
+        _send(draft, draft.lane("ask"), {"Nats-Schedule-Next": "purge", "Nats-Scheduler": str(draft.pick(*scheduled))})
+        return
+    soon = ("@every 1s", f"@at {{@{draft.now + 400}}}") if draft.is_timed else ()
+    when = draft.pick(_PAST, _PAST, "@at 2100-01-01T00:00:00Z", "@every 1h", "0 0 0 29 2 *", *soon, *soon)
+    headers = {"Nats-Schedule": draft.pick("@every 1ms", "@at x", "") if draft.is_odd() else when}
+    headers["Nats-Schedule-Target"] = values.pattern(draft) if draft.is_odd() else values.literal(draft)
+    _send(draft, draft.lane("ask"), headers | _draw_headers(draft, subject, SCHEDULE_HEADERS), subject=subject)
+    scheduled.append(subject)
+    if when == _PAST:
+        draft.rest(draft.stream_name, _FIRED_MS)

@@ -1,0 +1,242 @@
+"""Operations on streams: configuring, reading, removing messages, copying, and backing up."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from refjs.api_json import backup, cluster_requests, fields, stream_requests
+from refjs.api_json.stream_config_request import STREAM_CONFIG
+from refjs.conform.generator import values
+from refjs.conform.generator.draft import Draft, Option
+from refjs.conform.generator.values import change_fields, draw_fields, draw_value
+from refjs.conform.matching import Json
+from refjs.conform.traces.builder import Object
+from refjs.conform.traces.trace import ARCHIVE, Upload
+from refjs.types.config import Retention
+
+COPY: Final = "%C"
+_ENABLED: Final = 0.13
+_OWN: Final = ("name", "subjects", "storage", "mirror", "sources", "compression")
+"""The fields that the operations set themselves."""
+_NOT_AT_FIRST: Final = (*_OWN, "sealed")
+_COPIED_MS: Final = 30
+_RELEASED_MS: Final = 1_500
+"""The times within which refjs copies a message, and lets an interest or work queue stream remove it."""
+_COMPANIONS: Final[dict[str, Object]] = {
+    "discard_new_per_subject": {"discard": "new", "max_msgs_per_subject": 2},
+    "subject_delete_marker_ttl": {"allow_msg_ttl": True},
+}
+"""The fields without which another field is refused or has no effect."""
+_PEER: Final[Json] = {"peer": "nobody"}
+
+
+def _subjects(draft: Draft) -> Json:
+    first = "o%" if draft.stream_name == COPY else values.root(draft)
+    if draft.is_odd():
+        return [values.pattern(draft), values.pattern(draft)]
+    tails = draft.pick((">",), (">",), (">",), (">",), ("*", "x.*"), ("a", "b", "x.>"), ("*",))
+    return [f"{first}.{tail}" for tail in tails]
+
+
+def _new_config(draft: Draft) -> Object:
+    is_file = draft.has(Option.FILE) != draft.happens(0.05)
+    config: Object = {
+        "name": draft.stream_name,
+        "subjects": _subjects(draft),
+        "storage": "file" if is_file else "memory",
+    }
+    config |= draw_fields(draft, STREAM_CONFIG, _ENABLED, without=_OWN if draft.is_odd() else _NOT_AT_FIRST)
+    if draft.has(Option.COMPRESSION):
+        config["compression"] = draw_value(draft, "compression", STREAM_CONFIG.fields["compression"])
+    if draft.has(Option.CONSUMERS) and draft.has("retention", 0.4):
+        config["retention"] = draft.pick("interest", "workqueue")
+    config |= {name: True for name in draft.settings if draft.happens(0.9)}
+    if draft.stream_name == COPY:
+        _add_origins(draft, config)
+    return _completed(draft, config)
+
+
+def _completed(draft: Draft, config: Object) -> Object:
+    for name, companions in _COMPANIONS.items():
+        if config.get(name) and draft.happens(0.9):
+            config = {**companions, **config}
+    return config
+
+
+def _origin(draft: Draft, name: str) -> Json:
+    table, own = STREAM_CONFIG.fields["mirror"], draft.stream_name
+    assert isinstance(table, fields.Struct)
+    draft.stream_name = name
+    # These two fields name an API or a consumer that does not exist, so the stream would copy nothing.
+    unreachable = () if draft.is_odd() else ("external", "consumer")
+    origin = {"name": name, **draw_fields(draft, table, 0.25, without=("name", *unreachable))}
+    draft.stream_name = own
+    return origin
+
+
+def _add_origins(draft: Draft, config: Object) -> None:
+    if draft.has("mirror"):
+        config["mirror"] = _origin(draft, "%S")
+    else:
+        # Two sources that both have messages would be interleaved by chance, so an update adds the second one.
+        config["sources"] = [_origin(draft, "%S")]
+    if "mirror" in config or draft.happens(0.5):
+        del config["subjects"]
+
+
+def _configure(draft: Draft, endpoint: str, config: Object) -> str:
+    lane = draft.ask(f"{endpoint}.{draft.stream_name}", config, "stream", headers=api_headers(draft))
+    if "config" in draft.reply(lane):
+        draft.configs[draft.account, draft.stream_name] = config
+    return lane
+
+
+def api_headers(draft: Draft) -> dict[str, str]:
+    """Return the headers of an API request, which are nearly always none."""
+    return {"Nats-Required-Api-Level": draft.pick("1", "99", "x", "")} if draft.is_odd() else {}
+
+
+def create_stream(draft: Draft) -> None:
+    """Create a stream that does not exist, or repeat the request for one that does."""
+    names = ["%S", *[COPY] * draft.has(Option.COPIES), *["%T"] * draft.has("second stream", 0.25)]
+    missing = [name for name in names if name not in draft.streams()]
+    draft.stream_name = missing[0] if missing else draft.stream_name
+    is_repeated = not missing and bool(draft.config) and draft.happens(0.6)
+    draft.attempt(lambda: _configure(draft, "STREAM.CREATE", draft.config if is_repeated else _new_config(draft)))
+
+
+def update_stream(draft: Draft) -> None:
+    """Change one or two settings of a stream."""
+    draft.attempt(lambda: _configure(draft, "STREAM.UPDATE", _changed_config(draft)))
+
+
+def _changed_config(draft: Draft) -> Object:
+    config = dict(draft.config) or _new_config(draft)
+    if draft.stream_name == COPY and draft.happens(0.5):
+        sources = config.pop("sources", None)
+        if isinstance(sources, list) and sources:
+            other = _origin(draft, draft.pick("%S", "%T"))
+            config["sources"] = draft.pick([*sources, other], [*sources[1:], other], sources[1:])
+        elif config.pop("mirror", None) is None:
+            config["sources"] = [_origin(draft, "%S")]
+        return config
+    if draft.happens(0.1):
+        return {**config, "subjects": _subjects(draft)}
+    without = ("name", "subjects", "mirror", "sources")
+    return _completed(draft, change_fields(draft, STREAM_CONFIG, config, _ENABLED, without))
+
+
+def delete_stream(draft: Draft) -> None:
+    """Delete a stream."""
+    draft.ask(f"STREAM.DELETE.{draft.stream_name}", {"a": 1} if draft.is_odd() else None, "delete")
+
+
+def _ask(draft: Draft, endpoint: str, table: fields.Struct, probability: float, kind: str) -> str:
+    subject = f"{endpoint}.{draft.stream_name}"
+    return draft.attempt(lambda: draft.ask(subject, draw_fields(draft, table, probability) or None, kind))
+
+
+def get_stream_info(draft: Draft) -> None:
+    """Request the info of a stream."""
+    _ask(draft, "STREAM.INFO", stream_requests.STREAM_INFO, 0.6, "info")
+
+
+def list_streams(draft: Draft) -> None:
+    """Request a page of streams or of their names. Other traces share the account, so the request has a subject."""
+    body = draw_fields(draft, stream_requests.STREAM_LIST, 0.5, without=("subject",))
+    subject = f"{values.root(draft)}.{draft.pick('>', 'a', 'x.*', 'none')}"
+    draft.ask(draft.pick("STREAM.NAMES", "STREAM.LIST"), {**body, "subject": subject}, "list")
+
+
+def get_account_info(draft: Draft) -> None:
+    """Request the account's usage and limits."""
+    draft.ask("INFO", kind="account")
+
+
+def purge_stream(draft: Draft) -> None:
+    """Purge all or part of a stream."""
+    _ask(draft, "STREAM.PURGE", stream_requests.PURGE, 0.7, "purge")
+
+
+def delete_message(draft: Draft) -> None:
+    """Delete one message, securely or not."""
+    body = {"seq": values.sequence(draft), **draw_fields(draft, stream_requests.MESSAGE_DELETE, 0.6)}
+    draft.ask(f"STREAM.MSG.DELETE.{draft.stream_name}", body, "remove")
+
+
+def _selection(draft: Draft, *selectors: tuple[str, ...]) -> Object:
+    """Return the body of a request for messages, which has one valid combination of selectors and rarely others."""
+    table = stream_requests.MESSAGE_GET
+    body = {name: draw_value(draft, name, table.fields[name]) for name in draft.pick(*selectors)}
+    return body | (draw_fields(draft, table, 0.2) if draft.happens(0.25) else {})
+
+
+_ONE_MESSAGE: Final = (
+    *(("seq",), ("seq",), ("last_by_subj",), ("next_by_subj",), ("seq", "next_by_subj")),
+    *(("start_time",), ("start_time", "next_by_subj")),
+)
+_MANY_MESSAGES: Final = (
+    *(("seq", "batch"), ("seq", "batch", "max_bytes"), ("next_by_subj", "batch"), ("start_time", "batch")),
+    *(("multi_last",), ("multi_last", "up_to_seq"), ("multi_last", "up_to_time"), ("multi_last", "batch", "seq")),
+)
+
+
+def get_message(draft: Draft) -> None:
+    """Request a stored message with STREAM.MSG.GET."""
+    lane = draft.ask(f"STREAM.MSG.GET.{draft.stream_name}", _selection(draft, *_ONE_MESSAGE), "get")
+    if "message" in draft.reply(lane):
+        draft.noted("read messages").append(lane)
+
+
+def get_directly(draft: Draft) -> None:
+    """Request stored messages with a direct get, unless chance would decide whether the stream or its mirror answers."""
+    copy, subject = draft.streams().get(COPY), f"DIRECT.GET.{draft.stream_name}"
+    if draft.stream_name != COPY and copy is not None and copy.replica.stream.config.mirror_direct:
+        return
+    if draft.happens(0.15):
+        draft.ask(f"{subject}.{values.stored_subject(draft)}", kind="direct")
+    else:
+        draft.ask(subject, _selection(draft, *_ONE_MESSAGE, *_MANY_MESSAGES), "direct")
+
+
+def ask_cluster(draft: Draft) -> None:
+    """Send a request about leaders or peers, which a standalone server refuses."""
+    stream, step_down = draft.stream_name, draw_fields(draft, cluster_requests.STEP_DOWN, 0.5) or None
+    endpoint, names, body = draft.pick(
+        ("STREAM.LEADER.STEPDOWN", stream, step_down),
+        ("CONSUMER.LEADER.STEPDOWN", f"{stream}.C", step_down),
+        *((f"STREAM.PEER.{verb}", stream, _PEER) for verb in ("REMOVE", "EVACUATE")),
+        *((f"CONSUMER.PEER.{verb}", f"{stream}.C", _PEER) for verb in ("REMOVE", "EVACUATE")),
+        ("STREAM.CANCEL_MOVE", stream, None),
+    )
+    if endpoint not in draft.profile.newer_requests:
+        draft.ask(f"{endpoint}.{names}", body, "cluster")
+
+
+def back_up_and_restore(draft: Draft) -> None:
+    """Back up a stream. Then usually delete it and restore it, sometimes with another setting."""
+    name, subject = draft.stream_name, f"b%.{len(draft.steps)}"
+    archive = draft.subscribe(subject, lane=draft.lane(ARCHIVE))
+    body = {**draw_fields(draft, backup.SNAPSHOT, 0.3, without=("deliver_subject",)), "deliver_subject": subject}
+    if "state" not in draft.reply(draft.ask(f"STREAM.SNAPSHOT.{name}", body, "backup")):
+        return
+    draft.rest(name)
+    if draft.happens(0.9):
+        draft.ask(f"STREAM.DELETE.{name}", kind="delete")
+    config = _changed_config(draft) if draft.happens(0.2) else draft.config
+    restore = draft.ask(f"STREAM.RESTORE.{name}", {"config": config, "state": {}}, "restore")
+    if "deliver_subject" in draft.reply(restore):
+        draft.add(Upload(at=draft.now, lane=draft.lane("upload"), archive=archive, restore=restore))
+        draft.configs[draft.account, name] = config
+
+
+def await_copies(draft: Draft) -> None:
+    """Wait until a mirror or a stream with sources has copied everything, and its origin has removed what it may."""
+    streams = draft.streams()
+    if COPY in streams:
+        origins = [
+            name for name, host in streams.items() if host.replica.stream.config.retention is not Retention.LIMITS
+        ]
+        draft.rest(COPY, _RELEASED_MS if set(origins) - {COPY} else _COPIED_MS)
+        for name in origins:
+            draft.rest(name)

@@ -1,0 +1,253 @@
+"""Draws the fields of a request from the table with which the server decodes it.
+
+A field gets a value that suits its type. ``_MEANINGS`` supplies better values for the fields that refer to the state,
+such as sequences and subjects. A field that is added to the server is therefore drawn without a change to this module.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Mapping
+from typing import Final
+
+from refjs.api_json import fields
+from refjs.api_json.fields import Kind, Struct
+from refjs.conform.families.needs import level_of_name
+from refjs.conform.generator.draft import Draft, lanes_of
+from refjs.conform.matching import Json
+from refjs.conform.traces.builder import Object
+from refjs.conform.traces.run import PREFIX
+from refjs.conform.traces.trace import MARK
+from refjs.subject.grammar import matches
+from refjs.types.units import MILLISECOND, SECOND
+
+HOUR: Final = 3600 * SECOND
+LONG_AGO: Final = "2020-01-01T00:00:00Z"
+FAR_AHEAD: Final = "2090-01-01T00:00:00Z"
+_TAILS: Final = ("a", "a", "b", "c", "x.a", "x.b")
+_PATTERN_TAILS: Final = (">", ">", "*", "x.*", "*.a", "x.>", "a", "a", "b", "x.a", "none")
+_ODD_SUBJECTS: Final = ("", "%..a", "%.a.", "%.>.a", "%.a b", "%.*x", "%.a>", "%")
+_ODD_TEXTS: Final = ("", " ", "a b", "a.b", "*", ">", "a/b", "é", "a" * 256)
+_SHORT_MS: Final = (110, 170, 260, 410)
+_CENTURY: Final = 100 * 365 * 24 * HOUR
+_USED: Final = 0.65
+"""The probability that a request has a field that its trace enables."""
+
+
+def root(draft: Draft) -> str:
+    """Return the first token of the subjects that the current stream usually holds."""
+    return "t%" if draft.stream_name == "%T" else "%"
+
+
+def literal(draft: Draft) -> str:
+    """Return a subject that the current stream most likely listens to."""
+    listened = draft.config.get("subjects")
+    patterns = [str(each).encode() for each in listened] if isinstance(listened, list) else []
+    candidates = [f"{first}.{tail}" for first in ("%", "t%", "o%") for tail in _TAILS]
+    found = [each for each in candidates if any(matches(pattern, each.encode()) for pattern in patterns)]
+    return draft.pick(*found) if found and draft.happens(0.98) else f"{root(draft)}.{draft.pick(*_TAILS)}"
+
+
+def stored_subject(draft: Draft) -> str:
+    """Return the subject of a stored message, or else any subject."""
+    seqs, stream = stored(draft), draft.stream
+    if stream is None or not seqs or draft.happens(0.15):
+        return literal(draft)
+    subject = stream.replica.stream.store.must_get(draft.pick(*seqs)).subject
+    return subject.decode(errors="replace").replace(PREFIX, MARK)
+
+
+def pattern(draft: Draft) -> str:
+    """Return a filter, which may have wildcards."""
+    if draft.is_odd():
+        return draft.pick(*_ODD_SUBJECTS)
+    return stored_subject(draft) if draft.happens(0.25) else f"{root(draft)}.{draft.pick(*_PATTERN_TAILS)}"
+
+
+def patterns(draft: Draft) -> Json:
+    """Return filters that seldom overlap."""
+    if draft.happens(0.2):
+        return [pattern(draft) for _ in range(draft.pick(1, 2, 3))]
+    tails = draft.chance.sample(("a", "b", "c", draft.pick("x.*", "x.>", "x.a"), "none"), draft.pick(1, 2, 2, 3))
+    return [f"{root(draft)}.{tail}" for tail in tails]
+
+
+def stored(draft: Draft) -> list[int]:
+    """Return the sequences of the current stream's messages."""
+    stream = draft.stream
+    return [] if stream is None else [message.seq for message in stream.replica.stream.store.messages()]
+
+
+def last_seq(draft: Draft) -> int:
+    """Return the current stream's last sequence."""
+    stream = draft.stream
+    return 0 if stream is None else stream.replica.stream.store.last_seq
+
+
+def sequence(draft: Draft) -> int:
+    """Return the sequence of a stored message, or one at or beside an end of the stream."""
+    seqs, last = stored(draft), last_seq(draft)
+    if seqs and draft.happens(0.75):
+        return draft.pick(seqs[0], seqs[-1], draft.pick(*seqs), draft.pick(*seqs))
+    first = seqs[0] if seqs else last + 1
+    return draft.pick(
+        max(first - 1, 0), draft.chance.randint(min(first, last), last), last, last + 1, last + 2, last + 9
+    )
+
+
+def count(draft: Draft) -> int:
+    """Return a small count, or one beside the number of stored messages."""
+    return draft.pick(1, 1, 2, 2, 3, 5, max(len(stored(draft)) + draft.pick(-1, 0, 1), 1))
+
+
+def size(draft: Draft) -> int:
+    """Return a number of bytes that a few messages reach, or one beside the stream's current size."""
+    stream = draft.stream
+    used = 0 if stream is None else stream.replica.stream.store.bytes
+    return used + draft.pick(-1, 0, 1) if used and draft.happens(0.3) else draft.pick(60, 100, 160, 250, 400, 1000)
+
+
+def duration(draft: Draft) -> int:
+    """Return a duration that ends within the trace if the trace depends on time, and otherwise long after it."""
+    return draft.pick(*_SHORT_MS) * MILLISECOND if draft.is_timed and draft.happens(0.85) else draft.pick(1, 2) * HOUR
+
+
+def moment(draft: Draft) -> str:
+    """Return the time between two earlier steps, the timestamp of a stored message, or a distant time."""
+    read = lanes_of(draft.noted("read messages"))
+    if read and draft.happens(0.4):
+        return f"{{time {draft.pick(*read)}}}"
+    if draft.steps and draft.happens(0.75):
+        return f"{{@{max(draft.pick(*draft.steps).at - 4, 0)}}}"
+    return draft.pick(LONG_AGO, FAR_AHEAD)
+
+
+def _deadline(draft: Draft) -> str:
+    if draft.is_timed and draft.happens(0.7):
+        return f"{{@{draft.now + draft.pick(*_SHORT_MS)}}}"
+    return draft.pick(LONG_AGO, *[f"{{@{HOUR // MILLISECOND}}}"] * 2)
+
+
+def transform(draft: Draft, first: str = "d%") -> Object:
+    """Return a subject transform whose destinations start with the token ``first``."""
+    source, destination = draft.pick(
+        (">", ">"),
+        ("a", "b"),
+        ("*", "{{wildcard(1)}}"),
+        ("x.*", "y.{{wildcard(1)}}"),
+        ("*.*", "$2.$1"),
+        ("*", "{{partition(2,1)}}.{{wildcard(1)}}"),
+        ("*.*", "{{split(1,x)}}.{{slicefromleft(2,1)}}"),
+    )
+    return {"src": f"{root(draft)}.{source}", "dest": f"{first}.{destination}"}
+
+
+def _one_of(*choices: Json) -> Callable[[Draft], Json]:
+    return lambda draft: draft.pick(*choices)
+
+
+_MEANINGS: Final[Mapping[str, Callable[[Draft], Json]]] = {
+    **dict.fromkeys(("seq", "opt_start_seq", "up_to_seq"), sequence),
+    **dict.fromkeys(
+        ("filter", "filter_subject", "subject", "subjects_filter", "next_by_subj", "last_by_subj"), pattern
+    ),
+    **dict.fromkeys(("filter_subjects", "multi_last"), patterns),
+    "max_bytes": size,
+    "max_msg_size": _one_of(4, 30, 90),
+    "first_seq": _one_of(1, 2, 10, 1000),
+    "offset": _one_of(0, 1, 2, 9),
+    "num_replicas": _one_of(0, 1),
+    "subject_transform": lambda draft: transform(draft, draft.pick(root(draft), "d%")),
+    "subject_transforms": lambda draft: [transform(draft) for _ in range(draft.pick(1, 1, 2))],
+    "republish": lambda draft: {**transform(draft, "r%"), "headers_only": draft.happens(0.3)},
+    "subject_delete_marker_ttl": lambda draft: SECOND if draft.is_timed and draft.happens(0.7) else HOUR,
+    "compression": _one_of("s2", "s2", "none"),
+    "metadata": _one_of({"k": "v"}, {"k": "w", "l": ""}, {"_nats.ver": "x"}),
+    "pause_until": _deadline,
+    "sample_freq": _one_of("100", "100{percent}", "0"),
+    "rate_limit_bps": _one_of(1 << 33),
+    "priority_groups": _one_of(["g"], ["g"], ["g", "h"]),
+    "group": _one_of("g", "g", "g", "g", "h"),
+    "deliver_group": _one_of("q"),
+    "id": _one_of("{pin}", "{pin}", "{pin}", "nobody"),
+    "priority": _one_of(0, 1, 1, 2, 9),
+    "chunk_size": _one_of(1024, 4096),
+    "window_size": _one_of(1024, 1 << 20),
+}
+"""The values of the fields whose type does not say enough."""
+
+
+def draw_value(draft: Draft, name: str, kind: Kind) -> Json:
+    """Return a value for the field ``name``."""
+    if draft.is_odd():
+        return _draw_boundary(draft, name, kind)
+    if name in _MEANINGS:
+        return _MEANINGS[name](draft)
+    match kind:
+        case fields.Word():
+            return draft.pick(*dict.fromkeys(kind.words.values()))
+        case fields.Struct():
+            return draw_fields(draft, kind, 0.6)
+        case fields.Structs():
+            return [draw_fields(draft, kind.element, 0.6)]
+        case _:
+            return _draw_scalar(draft, kind)
+
+
+def _draw_scalar(draft: Draft, kind: Kind) -> Json:
+    drawers: Mapping[Kind, Callable[[Draft], Json]] = {
+        fields.FLAG: lambda _: draft.happens(0.9),
+        fields.DURATION: duration,
+        fields.DURATIONS: lambda _: sorted(duration(draft) for _ in range(draft.pick(1, 2))),
+        fields.TIME: moment,
+        fields.TEXT: _one_of("d", "e"),
+        fields.TEXTS: _one_of(["d"], ["d", "e"]),
+    }
+    return drawers.get(kind, count)(draft)
+
+
+def _draw_boundary(draft: Draft, name: str, kind: Kind) -> Json:
+    """Return a value at the edge of the field's type, or just outside it."""
+    choices: list[Json] = [None, draft.pick("x", 1.5, [0], {"x": 1})]
+    if kind is fields.DURATION:
+        # A shorter valid duration would make the server fire its timer without a pause.
+        choices += [0, -1, _CENTURY, 1 << 63, *[99 * MILLISECOND] * draft.is_timed]
+    elif isinstance(kind, fields.Integer):
+        # Whether a server can reserve a huge size depends on its machine.
+        choices += [0, 0, -1, -2, kind.low, kind.low - 1, kind.high + 1, *[kind.high // 2] * (name != "max_bytes")]
+    elif isinstance(kind, fields.Word):
+        choices += ["", "unknown", draft.pick(*kind.words).upper()]
+    elif isinstance(kind, fields.Text):
+        choices += _ODD_TEXTS
+    elif isinstance(kind, fields.Time):
+        choices += ["", "0001-01-01T00:00:00Z", "2020-01-01T01:00:00+01:00"]
+    else:
+        choices += [[], [None], [""], {}, False]
+    return draft.pick(*choices)
+
+
+def draw_fields(draft: Draft, table: Struct, probability: float, *, without: Collection[str] = ()) -> Object:
+    """Return some fields of a request. The trace enables each field of ``table`` with the given probability."""
+    return {
+        name: draw_value(draft, name, kind)
+        for name, kind in table.fields.items()
+        if name not in without and enables(draft, f"{table.go_type} {name}", name, probability) and draft.happens(_USED)
+    }
+
+
+def enables(draft: Draft, feature: str, name: str, probability: float) -> bool:
+    """Return whether the trace uses the field or header ``name``, which the release must have."""
+    return level_of_name(name) <= draft.profile.api_level and draft.has(feature, probability)
+
+
+def change_fields(draft: Draft, table: Struct, old: Object, probability: float, without: Collection[str]) -> Object:
+    """Return ``old`` with one or two fields set, changed or removed."""
+    new = dict(old)
+    names = [name for name in table.fields if name not in without and level_of_name(name) <= draft.profile.api_level]
+    enabled = [name for name in names if draft.has(f"{table.go_type} {name}", probability)] or names
+    for _ in range(draft.pick(1, 1, 2)):
+        name = draft.pick(*(enabled if draft.happens(0.7) else names))
+        if name in new and draft.happens(0.4):
+            del new[name]
+        else:
+            new[name] = draw_value(draft, name, table.fields[name])
+    return new

@@ -1,0 +1,38 @@
+"""Finds every request and subscription to which two servers replied differently, in the order of the trace."""
+
+from __future__ import annotations
+
+import re
+from typing import Final
+
+from refjs.conform.traces.compare import ANY_TIME, Mismatch, Observations, compare_as, is_creation_time
+from refjs.conform.traces.trace import Request, Trace
+from refjs.types.profile import Profile
+
+_INDEX: Final = re.compile(r"\[(\d+)\]")
+_PULL: Final = "$JS.API.CONSUMER.MSG.NEXT."
+
+
+def find_all(
+    trace: Trace, profile: Profile, ours: Observations, theirs: Observations, tolerance: int, *, strict: bool
+) -> list[Mismatch]:
+    """Return the first difference in each lane. The earliest comes first, because it may have caused the others."""
+    if compare_as(profile, ours, theirs, tolerance, strict=strict) is None:
+        return []
+    found = (
+        compare_as(profile, {lane: ours.get(lane, [])}, {lane: theirs.get(lane, [])}, tolerance, strict=strict)
+        for lane in dict.fromkeys([*ours, *theirs])
+    )
+    return sorted(filter(None, found), key=lambda each: (is_creation_time(each), time_of(trace, ours, each)))
+
+
+def time_of(trace: Trace, ours: Observations, mismatch: Mismatch) -> int:
+    """Return the time in ms at which a difference shows, or ``ANY_TIME`` if that is unknown."""
+    if mismatch.lane == "-ERR":
+        return -1  # After the loss of the connection, every other reply is missing.
+    index, expected = _INDEX.match(mismatch.place), ours.get(mismatch.lane, [])
+    message = expected[int(index[1])] if index and int(index[1]) < len(expected) else None
+    if isinstance(message, dict) and "at" in message:
+        return int(str(message["at"])[1:])
+    step = next((each for each in trace.steps if isinstance(each, Request) and each.lane == mismatch.lane), None)
+    return ANY_TIME if step is None or step.subject.startswith(_PULL) else step.at
