@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from typing import Final
+from typing import Final, final
 
-from refjs.types.units import Seq
+from refjs.types.units import Nanos, Seq
 from sim.checkers.evidence import Evidence, Publish
 from sim.checkers.expectations import Removals
 from sim.checkers.verdict import Finding, Verdict, conclude, violation
-from sim.histories.records import Observed, Outcome
+from sim.faults.disks import CORRUPTIONS
+from sim.histories.records import Logged, Mark, Observed, Outcome
 from sim.wording import counted
 
 P5: Final = "messages published on one connection are stored in the order in which they were sent"
@@ -68,7 +69,11 @@ def conditions_met(evidence: Evidence) -> Verdict:
 
 
 def batches_whole(evidence: Evidence) -> Verdict:
-    """P10: check that each server holds either all messages of a batch, contiguously, or none of them."""
+    """P10: check that each server holds either all messages of a batch, contiguously, or none of them.
+
+    A member may be missing if its sequence was assigned, and a limit, a request or an ack may have removed it. A member
+    may also be missing if corruption may have destroyed all its copies.
+    """
     findings: list[Finding] = []
     examined = 0
     for stream, publishes in evidence.publishes.items():
@@ -76,12 +81,15 @@ def batches_whole(evidence: Evidence) -> Verdict:
         for publish in publishes:
             if publish.batch:
                 batches.setdefault(publish.batch, []).append(publish)
+        if not batches:
+            continue
         examined += len(batches)
-        removals = Removals(evidence, stream)
-        for node in evidence.observed.get(stream, []) if batches else []:
-            positions = {value: seq for seq, value in node.messages}
+        removals, corrupted_until = Removals(evidence, stream), _corrupted_until(evidence, stream)
+        subjects = {publish.value: publish.subject for publish in publishes}
+        for node in evidence.observed.get(stream, []):
+            contents = _FinalContents(node, removals, subjects, corrupted_until)
             for name, members in batches.items():
-                findings += _torn(name, members, positions, node, removals)
+                findings += contents.check(name, members)
     return conclude("P10", P10, findings, examined=examined)
 
 
@@ -101,19 +109,60 @@ def stored(publishes: list[Publish], observed: list[Observed]) -> list[Publish]:
     return [known[seq] for seq in sorted(known)]
 
 
-def _torn(
-    name: str, members: list[Publish], positions: dict[str, Seq], node: Observed, removals: Removals
-) -> list[Finding]:
-    """Return a violation if a server holds only part of a batch or holds the batch non-contiguously."""
-    held = [positions[member.value] for member in members if member.value in positions]
-    absent = [member for member in members if member.value not in positions and not removals.any_or_used]
-    if not held:
+def _corrupted_until(evidence: Evidence, stream: str) -> Nanos:
+    """Return the last time at which corruption may have destroyed every copy of a message, or -1 if it cannot have.
+
+    A committed message is stored on a quorum, so one copy survives unless a quorum of the replicas has lost data.
+    """
+    holders = {node.server for node in evidence.observed.get(stream, [])}
+    holders |= {mark.server for mark in evidence.marks if f"/{stream}-" in mark.group}
+    holders |= {voter for log in evidence.of(Logged) if f"/{stream}-" in log.group for voter in log.voters}
+    marks = [mark for mark in evidence.marks if mark.server in holders]
+    corruptions = [mark for mark in marks if any(phrase in mark.detail for phrase in CORRUPTIONS)]
+    losses = [mark for mark in marks if mark.mark in (Mark.WIPED, Mark.GONE)]
+    replicas = min((terms.num_replicas for terms in evidence.all_terms(stream)), default=len(holders))
+    if len({mark.server for mark in corruptions + losses}) <= replicas // 2:
+        return -1
+    return max((mark.at for mark in corruptions), default=-1)
+
+
+@final
+class _FinalContents:
+    """The messages that one server holds at the end of a run, and the reasons why others may be missing."""
+
+    def __init__(self, node: Observed, removals: Removals, subjects: dict[str, str], corrupted_until: Nanos) -> None:
+        self._node = node
+        self._seqs = {value: seq for seq, value in node.messages}
+        self._taken = {seq for seq, _ in node.messages}
+        self._acks_remove = removals.terms.retention != "limits"
+        self._may_be_removed = removals.excuses(node, subjects)
+        self._corrupted_until = corrupted_until
+
+    def check(self, name: str, members: list[Publish]) -> list[Finding]:
+        """Return a violation if the server holds only part of a batch or holds the batch non-contiguously."""
+        node, seqs = self._node, self._seqs
+        starts = {seqs[member.value] - offset for offset, member in enumerate(members) if member.value in seqs}
+        if not starts:
+            return []
+        held = [seqs[member.value] for member in members if member.value in seqs]
+        request = f"atomic batch {name} of {counted(len(members), 'message')} by {members[0].client}"
+        for seq, member in enumerate(members, max(starts)):
+            if member.value not in seqs and not self._may_lack(member, seq):
+                actual = f"{node.server} held {len(held)} of them and was missing {member}"
+                return [violation(node.at, request, expected="all or none of the messages", actual=actual)]
+        if len(starts) > 1:
+            actual = f"{node.server} held the batch at the sequences {', '.join(map(str, held))}"
+            return [violation(node.at, request, expected="consecutive sequences", actual=actual)]
         return []
-    request = f"atomic batch {name} of {counted(len(members), 'message')} by {members[0].client}"
-    if absent:
-        actual = f"{node.server} held {len(held)} of them and was missing {absent[0]}"
-        return [violation(node.at, request, expected="all or none of the messages", actual=actual)]
-    if held != list(range(held[0], held[0] + len(held))) and not removals.any_or_used:
-        actual = f"{node.server} held the batch at the sequences {', '.join(map(str, held))}"
-        return [violation(node.at, request, expected="consecutive sequences", actual=actual)]
-    return []
+
+    def _may_lack(self, member: Publish, seq: Seq) -> bool:
+        """Return whether a member may have been stored at ``seq`` and then removed or destroyed."""
+        if seq < 1 or seq in self._taken:
+            return False
+        # A replica with unreadable messages reports a last sequence just before the first of them.
+        if member.invoked <= self._corrupted_until:
+            return True
+        # An unacknowledged member has no sequence of its own, so the other members determine it.
+        placed = Publish(member.client, member.value, member.invoked, subject=member.subject)
+        placed.seq = seq
+        return seq <= self._node.last_seq and (self._acks_remove or self._may_be_removed(placed))

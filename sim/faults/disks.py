@@ -14,6 +14,11 @@ from sim.world.disk import Fate
 from sim.world.disk_corruption import FileClass, bring_back, cut_short, flip_bits, flip_last_bits, remember
 
 _STALE: Final = "an old piece came back"
+_FLIPPED: Final = "bits flipped"
+_TRUNCATED: Final = "files truncated"
+_MISDIRECTED: Final = "writes go astray"
+CORRUPTIONS: Final = (_STALE, _FLIPPED, _TRUNCATED, _MISDIRECTED)
+"""The phrases by which the ``detail`` of a history record identifies a fault that corrupts files."""
 _FILES: Final = {
     FileClass.LOGS: "log files",
     FileClass.VOTES: "vote files",
@@ -129,7 +134,7 @@ class BitFlips(FaultBase, tag="bit_flips", frozen=True):
         for host in hosts:
             context.kill(host, self)
             names = (flip_last_bits if self.last else flip_bits)(host.files, context.rng, self.files, self.bits)
-            context.record_injected([host], f"bits flipped in {len(names)} files")
+            context.record_injected([host], f"{_FLIPPED} in {len(names)} files")
         return partial(context.bring_back, hosts, self)
 
 
@@ -152,7 +157,7 @@ class Truncation(FaultBase, tag="truncation", frozen=True):
         for host in hosts:
             context.kill(host, self)
             names = cut_short(host.files, context.rng, self.files, self.bytes_max)
-            context.record_injected([host], f"{len(names)} files truncated")
+            context.record_injected([host], f"{len(names)} {_TRUNCATED}")
         return partial(context.bring_back, hosts, self)
 
 
@@ -204,7 +209,7 @@ class MisdirectedWrites(FaultBase, tag="misdirected_writes", frozen=True):
 
     def inject(self, context: FaultContext) -> Heal:
         hosts = context.running([self.target])
-        context.record_injected(hosts, "writes go astray")
+        context.record_injected(hosts, _MISDIRECTED)
         for host in hosts:
             host.disk.misdirect_appends(self.count)
 
@@ -212,7 +217,7 @@ class MisdirectedWrites(FaultBase, tag="misdirected_writes", frozen=True):
             for host in hosts:
                 host.disk.misdirect_appends(0)
                 context.cut_power(host, Fate.LOST, self)
-            context.record_healed(hosts, "writes go astray")
+            context.record_healed(hosts, _MISDIRECTED)
             context.bring_back(hosts, self)
 
         return heal
