@@ -185,34 +185,44 @@ def _since(answer: Heard | Acked) -> Nanos:
 
 
 def configs_converge(evidence: Evidence) -> Verdict:
-    """M4: check that servers report the most recently requested configuration after changes have propagated."""
+    """M4: check that servers report the most recently requested configuration after changes have propagated.
+
+    A client may retry an update long after the faults have ended. Until the update is confirmed, servers may still
+    report the previous configuration.
+    """
     findings: list[Finding] = []
     examined = 0
     changes = (Action.CREATE_STREAM, Action.UPDATE_STREAM, Action.CREATE_CONSUMER, Action.PAUSE, Action.RESUME)
     changed = max((request.invoked for request in evidence.asked(*changes)), default=0)
     stable_at = max(leader_due(evidence), changed + evidence.bounds.answer_ns)
-    streams: dict[str, list[StreamTerms]] = {}
     for reports in evidence.of(StreamInfoSeen):
         if reports.since < stable_at or reports.terms is None:
             continue
         examined += 1
-        if reports.stream not in streams:
-            streams[reports.stream] = [_compared(terms) for terms in evidence.possible_terms(reports.stream)]
-        if streams[reports.stream] and _compared(reports.terms) not in streams[reports.stream]:
-            findings.append(_other_config(reports, streams[reports.stream][-1], _compared(reports.terms)))
+        possible = [_compared(terms) for terms in evidence.possible_terms(reports.stream, reports.since)]
+        if possible and _compared(reports.terms) not in possible:
+            findings.append(_other_config(reports, possible[-1], _compared(reports.terms)))
     consumers, paused = evidence.consumer_terms(), pauses_of(evidence)
     for of_consumer in evidence.of(ConsumerInfoSeen):
         if of_consumer.since >= stable_at and of_consumer.consumer in consumers:
             examined += 1
-            findings += _unlike(of_consumer, consumers[of_consumer.consumer], paused.get(of_consumer.consumer, []))
+            allowed = _possible_consumer_terms(evidence, of_consumer)
+            findings += _unlike(of_consumer, allowed, paused.get(of_consumer.consumer, []))
     return conclude("M4", M4, findings, examined=examined)
 
 
-def _unlike(reports: ConsumerInfoSeen, terms: ConsumerTerms, paused: list[tuple[Nanos, Nanos]]) -> list[Finding]:
+def _possible_consumer_terms(evidence: Evidence, info: ConsumerInfoSeen) -> list[ConsumerTerms]:
+    """Return the last configuration that was confirmed before an info request, and those that were requested later."""
+    asked = [each for each in evidence.asked(Action.CREATE_CONSUMER) if each.record.target == info.consumer]
+    first = max((number for number, each in enumerate(asked) if each.completed < info.since), default=0)
+    return [each.record.consumer for each in asked[first:] if each.record.consumer is not None]
+
+
+def _unlike(reports: ConsumerInfoSeen, terms: list[ConsumerTerms], paused: list[tuple[Nanos, Nanos]]) -> list[Finding]:
     """Return a violation for each way in which a consumer info response differs from the requested state."""
     findings: list[Finding] = []
-    if reports.terms is not None and reports.terms != terms:
-        findings.append(_other_config(reports, terms, reports.terms))
+    if terms and reports.terms is not None and reports.terms not in terms:
+        findings.append(_other_config(reports, terms[-1], reports.terms))
     pauses = [begin for begin, end in paused if begin < reports.since and reports.at < end]
     if pauses and not reports.paused:
         expected, actual = f"the pause from {seconds(pauses[0])}", reported_by(reports, "that it is not paused")

@@ -8,11 +8,12 @@ from __future__ import annotations
 
 from contextlib import suppress
 from dataclasses import dataclass, field
+from itertools import pairwise
 from typing import Final, TypeVar, final
 
 from msgspec.structs import replace
 
-from refjs.types.units import MINUTE, SECOND, Nanos, Seq
+from refjs.types.units import MILLISECOND, MINUTE, SECOND, Nanos, Seq
 from sim.checkers.uptimes import overtaken_and_back
 from sim.checkers.verdict import seconds
 from sim.histories.history import History
@@ -43,11 +44,13 @@ from sim.histories.records import (
 )
 from sim.histories.records import Ended as EndedRecord
 from sim.histories.records import Quieted as QuietedRecord
+from sim.plans.actions import AddConsumer
 from sim.plans.plan import BadPlanError, Plan, plan_of
 from sim.world.world import NEVER
 
 CREATIONS: Final = (Action.CREATE_STREAM, Action.CREATE_CONSUMER)
 DELETIONS: Final = (Action.DELETE_STREAM, Action.DELETE_CONSUMER)
+_NO_FAULTS: Final = (Mark.STARTED, Mark.TERM, Mark.LED)
 
 R = TypeVar("R", bound=Record)
 
@@ -57,6 +60,7 @@ class Publish:  # A dataclass would be slower, because mypyc does not compile a 
     """One publish operation, with its invocation and the result that the client saw."""
 
     __slots__ = (
+        "acknowledged",
         "attempts",
         "batch",
         "client",
@@ -94,6 +98,8 @@ class Publish:  # A dataclass would be slower, because mypyc does not compile a 
         self.error = ""
         self.ended = NEVER
         """The time at which the client stopped waiting, even if it received no response."""
+        self.acknowledged = False
+        """Whether the client received an ack. The outcome remains unknown if the publish outlives its stream."""
         self.outlives_stream = False
         """Whether the stream was deleted while this publish was in flight.
 
@@ -233,15 +239,15 @@ class Evidence:
         asked = [request.record.stream for request in changes if request.record.target == stream]
         return asked[-1] if asked else None
 
-    def possible_terms(self, stream: str) -> list[StreamTerms]:
-        """Return the configurations that a stream may have at the end of the run.
+    def possible_terms(self, stream: str, at: Nanos = NEVER) -> list[StreamTerms]:
+        """Return the configurations that a stream may have at a time after the last request, by default at the end.
 
         The network can delay a stream update so that it arrives after an update that was sent later. A retried request
         can also have one attempt still in flight after another attempt got a response. The last confirmed configuration
         remains valid until the servers confirm a different configuration.
         """
         changes = [r for r in self.asked(Action.CREATE_STREAM, Action.UPDATE_STREAM) if r.record.target == stream]
-        granted = [each for each in changes if each.outcome is Outcome.OK]
+        granted = [each for each in changes if each.outcome is Outcome.OK and each.completed < at]
         late = [each for each in changes if each.completed > changes[-1].invoked or each.attempts > 1]
         terms = [each.record.stream for each in [*granted[-1:], *late] if each.record.stream is not None]
         # Cancelling a stream move restores the stream's previous replica count and placement tags.
@@ -275,7 +281,22 @@ class Evidence:
         names = {name, name.partition("/")[0]}
         deleted = [request.completed for request in self.asked(*DELETIONS) if request.record.target in names]
         created = [r.invoked for r in self.asked(*CREATIONS) if r.record.target == name and r.outcome is Outcome.OK]
-        return bool(deleted) and max(created, default=0) <= max(deleted)
+        return (bool(deleted) and max(created, default=0) <= max(deleted)) or self._may_have_expired(name)
+
+    def _may_have_expired(self, name: str) -> bool:
+        """Return whether a consumer of the plan may have received no pull request for its ``inactive_threshold``."""
+        actions = () if self.plan is None else self.plan.clients or ()
+        added = [each for each in actions if isinstance(each, AddConsumer) and f"{each.stream}/{each.consumer}" == name]
+        threshold = added[0].config.get("inactive_threshold") if added else None
+        if not isinstance(threshold, int) or threshold <= 0:
+            return False
+        # A pull request may be lost from the first fault until both the metadata group and the stream have a leader.
+        begin = min((mark.at for mark in self.marks if mark.mark not in _NO_FAULTS), default=NEVER)
+        end = NEVER if self.quiet_at is None else self.quiet_at + 2 * self.bounds.leader_ns
+        pulls = [each.at for each in self.of(Pulled) if each.consumer == name and not begin <= each.at <= end]
+        times = [added[0].at_ms * MILLISECOND, *pulls, self.ended_at]
+        idle = max(later - earlier for earlier, later in pairwise(times))
+        return idle + self.bounds.clock_ns >= threshold or self.had_wrong_clocks()
 
     def consumer_terms(self) -> dict[str, ConsumerTerms]:
         """Return the configuration from the most recent recorded create request of each consumer."""
@@ -437,6 +458,7 @@ def _complete(operation: Publish | Read | Request, end: Completed) -> None:
 def _complete_publish(publish: Publish, end: Completed) -> None:
     outcome = end.outcome
     publish.ended, publish.attempts, publish.duplicate = end.at, end.attempts, end.duplicate
+    publish.acknowledged = outcome is Outcome.OK
     if publish.outlives_stream and outcome is Outcome.OK:
         return  # The message may be in a later stream with the same name.
     publish.outcome, publish.seq, publish.error = outcome, end.seq, end.error

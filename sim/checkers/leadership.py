@@ -140,13 +140,27 @@ def answered_after_heal(evidence: Evidence) -> Verdict:
         return conclude("L3", L3, [], examined=0, note="the run has no fault-free final phase")
     since = leader_due(evidence)
     there = [each for each in evidence.publishes if not evidence.may_be_gone(each) and not may_refuse(evidence, each)]
-    asked = [publish for stream in there for publish in evidence.publishes[stream]]
+    asked = [publish for stream in there for publish in _sent_to_existing(evidence, stream)]
     late = [publish for publish in asked if publish.invoked >= since and not _met_an_end(evidence, publish)]
     waiting = _still_waiting(evidence, asked, since) + _given_up(evidence, asked, since)
     findings = [_unacknowledged(evidence, publish, since) for publish in late + waiting if not _is_answered(publish)]
     pulls = [] if evidence.had_wrong_clocks() else [each for each in evidence.of(Pulled) if each.at >= since]
     findings += _unanswered_pulls(evidence, pulls) + _silent(evidence, since)
     return conclude("L3", L3, findings, examined=len(late) + len(waiting) + len(pulls), kind=Kind.LIVENESS)
+
+
+def _sent_to_existing(evidence: Evidence, stream: str) -> list[Publish]:
+    """Return the publishes to a stream, except those that may have failed between its deletion and its recreation."""
+    publishes = evidence.publishes[stream]
+    created = [each.completed for each in evidence.asked(Action.CREATE_STREAM) if each.record.target == stream]
+    for deletion in evidence.asked(Action.DELETE_STREAM):
+        if deletion.record.target == stream:
+            back = min((at for at in created if at > deletion.completed), default=deletion.completed)
+            limit = back + evidence.bounds.answer_ns
+            publishes = [
+                p for p in publishes if _is_answered(p) or p.invoked > back or not deletion.invoked <= p.ended <= limit
+            ]
+    return publishes
 
 
 def _unacknowledged(evidence: Evidence, publish: Publish, since: Nanos) -> Finding:
@@ -267,7 +281,7 @@ def _given_up(evidence: Evidence, asked: list[Publish], since: Nanos) -> list[Pu
 
 def _is_answered(publish: Publish) -> bool:
     """Return whether a publish got a normal response. A conditional publish may lose a race and be rejected."""
-    return publish.outcome is Outcome.OK or (publish.outcome is Outcome.FAIL and publish.expects is not None)
+    return publish.acknowledged or (publish.outcome is Outcome.FAIL and publish.expects is not None)
 
 
 def elections_end(evidence: Evidence) -> Verdict:

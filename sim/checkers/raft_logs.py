@@ -193,15 +193,16 @@ def majorities_meet(evidence: Evidence) -> Verdict:
 
     Raft memberships are compared in log order, not in time order, because a stale leader may still use an old
     membership. The checker skips a membership that has permanently lost a majority of its voters, because an operator
-    then forces the surviving servers to continue.
+    then forces the surviving servers to continue. If every voter has lost its disk, the group starts a new log, whose
+    memberships are compared only with each other.
     """
     gone = {mark.server: mark.at for mark in evidence.marks if mark.mark is Mark.GONE}
     findings: list[Finding] = []
-    before: dict[str, Logged] = {}
-    reports = [log for log in evidence.of(Logged) if log.voters]
-    for log in sorted(reports, key=lambda log: (log.term, log.index)):
-        known = before.get(log.group, log)
-        before[log.group] = log
+    before: dict[tuple[str, Nanos], Logged] = {}
+    reports = _with_log_starts(evidence)
+    for start, log in sorted(reports, key=lambda report: (report[1].term, report[1].index)):
+        known = before.get((log.group, start), log)
+        before[log.group, start] = log
         if log.voters != known.voters:
             left = [voter for voter in known.voters if gone.get(voter, log.at) >= log.at]
             majorities = len(log.voters) // 2 + len(known.voters) // 2 + 2
@@ -211,6 +212,20 @@ def majorities_meet(evidence: Evidence) -> Verdict:
                 actual = f"the voters became {', '.join(log.voters)}, which allows two disjoint majorities"
                 findings.append(violation(log.at, request, expected=expected, actual=actual))
     return conclude("R9", R9, findings, examined=len(reports))
+
+
+def _with_log_starts(evidence: Evidence) -> list[tuple[Nanos, Logged]]:
+    """Pair each report of a membership with the time of the first report since all voters last lost their disks."""
+    losses = [mark for mark in evidence.marks if mark.mark in (Mark.WIPED, Mark.GONE)]
+    latest: dict[str, tuple[Nanos, Logged]] = {}
+    reports: list[tuple[Nanos, Logged]] = []
+    for log in evidence.of(Logged):
+        if log.voters:
+            start, previous = latest.get(log.group, (log.at, log))
+            lost = {mark.server for mark in losses if previous.at <= mark.at < log.at}
+            latest[log.group] = log.at if lost.issuperset(previous.voters) else start, log
+            reports.append(latest[log.group])
+    return reports
 
 
 def snapshots_equal_logs(evidence: Evidence) -> Verdict:
