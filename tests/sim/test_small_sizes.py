@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from itertools import count
+
 import pytest
 
+from refjs.replica.stream_log import StreamLog
 from refjs.stream import message_index, store
 from sim import SCENARIOS, Plan, run
 from sim.cluster.small_sizes import small_sizes
 from sim.mutants.operators import mutants_of
 from sim.mutants.probes import Probes
-from sim.plans.actions import AddConsumer, AddStream, Publish, Pull
+from sim.plans.actions import AddConsumer, AddStream, Ids, Publish, Pull
 from sim.plans.plan import BadPlanError
 from sim.world.setup import Setup
 
@@ -35,6 +38,22 @@ def test_small_sizes_lead_where_the_same_run_does_not_come() -> None:
     assert done.result.kind == "ok"
     assert now
     assert not usually
+
+
+def test_an_idle_compressed_stream_stops_writing_checkpoints(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Moving messages out of a sparse segment must not leave another sparse segment, and so repeat for ever."""
+    checkpoint, written = StreamLog.checkpoint, count(1)
+
+    def counted(log: StreamLog) -> None:
+        assert next(written) < 200, "38 messages need about 60 checkpoints"
+        checkpoint(log)
+
+    monkeypatch.setattr(StreamLog, "checkpoint", counted)
+    stream = AddStream(0, replicas=1, config={"compression": "s2"})
+    clients = stream, Publish(0, "p1", 30, 5, Ids.NONE, padding=1_000), Publish(0, "p0", 8, 20, subject="orders.a")
+
+    assert run(SCENARIOS["fuzz_small"], 1, Plan(1, 8_000, (), clients, Setup(servers=1))).result.kind == "ok"
+    assert next(written) > 1
 
 
 def test_a_compiled_core_is_refused_in_a_sentence(monkeypatch: pytest.MonkeyPatch) -> None:
