@@ -49,11 +49,13 @@ SHARES: Final = {
     "corruption": 1,
     "corruption_small": 1,
     "replacement": 1,
+    "maintenance": 1,
+    "workloads": 6,
 }
 """The scenarios to fuzz, each with a weight that determines how often it is chosen.
 
 Runs that replay a conformance script are ten times as fast as the others. The scenarios that vary the configuration
-therefore get about three quarters of the CPU time of generated plans.
+therefore get most of the CPU time of generated plans.
 """
 _ATTEMPTS: Final = 10
 _SHIFT_MS: Final = 50

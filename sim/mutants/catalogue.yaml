@@ -986,3 +986,32 @@
   - {do: add_stream, at_ms: 0, replicas: 1}
   - {do: add_consumer, at_ms: 0}
   - {do: delete, at_ms: 0, consumer: worker}
+
+- name: two updates of one revision both win
+  story: An expected subject sequence is not compared with a message that was still uncommitted when the update arrived.
+  module: refjs.stream.stream
+  function: Stream.check_sequences
+  insert: |
+    newest = self.store.get(self._last_seq_of(entry.subject))
+    if newest is not None and entry.timestamp - newest.ts < 5_000_000:
+        return None
+  killed_by: [P7]
+  scenario: workloads
+
+- name: a refused batch is stored in part
+  story: A full stream rejects a large atomic batch, but keeps the messages that fit.
+  module: refjs.replica.replica
+  function: Replica._publish_batch
+  sound: self.stream.store.add_stray(message.location)
+  faulty: self._publish(message) if len(entry.messages) > 100 else self.stream.store.add_stray(message.location)
+  killed_by: [P10]
+  scenario: workloads
+
+- name: a failover deletes a polled consumer
+  story: A new leader measures `inactive_threshold` from the creation of the consumer.
+  module: refjs.jetstream.consumers.consumer_host
+  function: ConsumerHost.start_serving
+  sound: self._idle.since = self.engine.now
+  faulty: self._idle.since = self.consumer.created
+  killed_by: [M1]
+  scenario: workloads

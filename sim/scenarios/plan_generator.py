@@ -152,7 +152,7 @@ def generate(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
     """Generate a complete plan, including the number of servers."""
     del servers
     if rng.below(12) == 0:
-        return _with_changing_leaders(rng, _concurrent_publishers(rng))
+        return with_changing_leaders(rng, _concurrent_publishers(rng))
     plan = generate_fault_free(rng)
     if rng.below(4) == 0:
         plan = with_operator(rng, plan, scope_of)
@@ -160,7 +160,7 @@ def generate(rng: Rng, servers: tuple[str, ...] = ()) -> Plan:
     for _ in range(any_size(rng, 8) if rng.below(16) else 0):
         plan = with_fault(rng, plan)
     if (plan.setup or Setup()).servers > 1 and rng.below(3) == 0:
-        plan = _with_changing_leaders(rng, plan)
+        plan = with_changing_leaders(rng, plan)
     if (plan.setup or Setup()).servers > 1 and rng.below(6) == 0:
         plan = with_loose_contact(rng, plan, BEGIN_MS)
     if rng.below(6) == 0:
@@ -238,7 +238,7 @@ def _next_fault(rng: Rng, plan: Plan) -> Fault:
     return fault
 
 
-def _with_changing_leaders(rng: Rng, plan: Plan) -> Plan:
+def with_changing_leaders(rng: Rng, plan: Plan) -> Plan:
     """Add faults that repeatedly depose the leader under load, so that each server leads more than once.
 
     A deposed leader is not restarted, so any stale state in its memory is still present when it becomes leader again.

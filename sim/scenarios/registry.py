@@ -51,6 +51,7 @@ from sim.scenarios.raft_group import raft_fuzz, raft_group, raft_steps
 from sim.scenarios.retention import retention
 from sim.scenarios.scenario import Scenario
 from sim.scenarios.whatif import whatif
+from sim.scenarios.workloads import workloads
 
 _ALL: Final = (
     leader_crash(),
@@ -93,7 +94,7 @@ _ALL: Final = (
     silent_corruption(),
 )
 
-_BY_NAME: Final = {scenario.name: scenario for scenario in _ALL}
+_BY_NAME: Final = {scenario.name: scenario for scenario in (*_ALL, workloads(_ALL))}
 
 
 class _Scenarios(Mapping[str, Scenario]):

@@ -20,7 +20,7 @@ from sim.exploration.search import plans, play, runnable
 from sim.exploration.sites import minimize
 from sim.faults import Fate, PowerFailure
 from sim.histories.records import VectorPlayed
-from sim.plans.actions import AddStream, Backup, Burst, Delete, Play, Serving
+from sim.plans.actions import AddConsumer, AddStream, Backup, Burst, Delete, Play, Serving
 from sim.plans.plan import Plan, check, parse_plan
 from sim.plans.seed_corpus import read_seed_corpus, write_seed_corpus
 from sim.scenarios.plan_generator import generate, is_covered
@@ -99,6 +99,37 @@ def test_the_drawing_varies_everything() -> None:
     assert {plan.setup.servers for plan in plans if plan.setup} == {1, 3, 5}
     assert {fault.fate for fault in cuts} == {*Fate}
     assert len({type(fault) for plan in plans for fault in plan.faults}) > 15
+
+
+def test_the_exploration_draws_the_workload_of_every_scenario() -> None:
+    """A scenario is either explored itself, or an explored scenario draws all its streams, consumers and clients."""
+
+    def outline(plan: Plan) -> set[tuple[object, ...]]:
+        fields = "client", "stream", "consumer", "replicas"
+        return {(type(each), *(getattr(each, name, "") for name in fields)) for each in plan.clients or ()}
+
+    explored = ["raft_fuzz", "workloads"]
+    drawable = [outline(generate_plan(SCENARIOS[name], seed)) for name in explored for seed in range(100)]
+
+    assert SHARES.keys() >= {*explored}
+    for name in SCENARIOS.keys() - SHARES.keys():
+        wanted = outline(generate_plan(SCENARIOS[name], 0))
+        assert any(wanted <= each for each in drawable), name
+
+
+def test_generated_workloads_have_large_batches_and_inactive_thresholds() -> None:
+    """Large batches go to streams with and without limits, and every plan is survivable."""
+    plans = [generate_plan(SCENARIOS["workloads"], seed) for seed in range(100)]
+    actions = [each for plan in plans for each in plan.clients or ()]
+    streams = [each.config for each in actions if isinstance(each, AddStream) and each.stream == "BATCHES"]
+
+    assert max(each.size for each in actions if isinstance(each, Burst) and each.atomic) == 300
+    assert {"allow_atomic": True} in streams
+    assert any(config.get("discard") == "new" for config in streams)
+    assert any("inactive_threshold" in each.config for each in actions if isinstance(each, AddConsumer))
+    for plan in plans:
+        check(plan)
+        assert is_covered(plan)
 
 
 def test_a_run_is_the_same_whether_its_reach_is_watched_or_not() -> None:
