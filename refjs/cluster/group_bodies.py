@@ -164,6 +164,7 @@ class GroupBodies(BodyStore):
         replica = Replica.from_index(index, profile, self)
         self.segments.logs.id_seqs = replica.stream.id_seqs()
         self._empty_unjournalled()
+        self.gives_back |= replica.stream.store.rebuilt > 0  # The next snapshot saves the rebuilt index pages.
         return replica
 
     def _empty_unjournalled(self) -> None:

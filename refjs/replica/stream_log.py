@@ -363,7 +363,7 @@ class StreamLog(Log[GroupEntry]):
         elif self._has_uncompressed():
             self.body_store.compress()
             return True
-        return reclaimer.is_busy
+        return reclaimer.is_busy or segments.usage.has_dead()
 
     def _has_uncompressed(self) -> bool:
         return self.replica.stream.config.compression is Compression.S2 and self._segments.has_uncompressed()

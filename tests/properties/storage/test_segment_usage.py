@@ -9,6 +9,7 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 
 from refjs.storage.body_store import SEGMENT_SHIFT
 from refjs.storage.codec import Reader, Writer
+from refjs.storage.segment_names import SegmentNames
 from refjs.storage.segment_usage import SegmentUsage
 
 HEADER = 40
@@ -129,3 +130,12 @@ class FilesAreInUse(RuleBasedStateMachine):
 
 
 TestFiles = FilesAreInUse.TestCase
+
+
+def test_a_segment_that_is_marked_for_deletion_keeps_its_number() -> None:
+    """A checkpoint can list a segment whose file is gone. Its deletion must not hit a new file with the same number."""
+    usage = SegmentUsage()
+    usage.complete(1, 100)
+    usage.drop_unused(kept=0)
+    assert usage.dead() == [1]
+    assert SegmentNames("d").allocate(usage) == 2

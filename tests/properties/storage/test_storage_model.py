@@ -18,11 +18,13 @@ from tests.properties.storage.model.trace import play
 pytestmark = pytest.mark.long  # The traces patch the core's constants, which a compiled core does not allow.
 
 FOUND: Final = (
-    10_112,  # After the segment numbers had wrapped, a new segment got the number of one that was marked for deletion.
     10_819,  # The index of a single replica was damaged after its sequence journal.
     20_193,  # Every record in the first Raft log file of a single replica was damaged.
     20_430,  # Rebuilding an index page miscounted a segment, which then stayed on disk with an erased message.
     20_574,  # The two newest checkpoints were damaged, one after the other.
+    30_461,  # A stream on a nearly full disk did not delete its obsolete segments.
+    30_825,  # A single replica did not save a rebuilt index page.
+    31_200,  # A purge that was replayed at startup did not free its memory.
 )
 
 

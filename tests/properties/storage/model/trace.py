@@ -49,7 +49,7 @@ _NEVER: Final = 10**15
 _CAPACITY: Final = 256 << 20
 _DISK_FULL: Final = 10023
 _NUMBERS: Final = 97
-"""The number of segment numbers in a trace with the feature ``wrap``."""
+"""The number of segment numbers in a trace with the feature ``wrap``. Small segments need more of them."""
 
 Change = Callable[[Contents], object]
 
@@ -58,7 +58,8 @@ def play(seed: int, *, only: frozenset[str] = frozenset()) -> None:
     """Play the trace of ``seed``, and raise ``AssertionError`` if it fails. ``only`` limits the features."""
     rng = Random(seed)
     features = {each for each in (*STEPS, *OPTIONS) if rng.random() < 0.6 and (each in only or not only)}
-    numbers = patch.object(segment_names, "NUMBER_MAX", _NUMBERS if "wrap" in features else segment_names.NUMBER_MAX)
+    few = _NUMBERS * (3 if "small_sizes" in features else 1)
+    numbers = patch.object(segment_names, "NUMBER_MAX", few if "wrap" in features else segment_names.NUMBER_MAX)
     with small_sizes() if "small_sizes" in features else nullcontext(), numbers:
         trace = Trace(rng, features | {"publish"})
         try:
@@ -350,7 +351,8 @@ class Trace:
             self.diary.append(f"{step.__name__} on the full disk")
             step()
             self.stored |= self.model.messages
-        servers.run(15 * SECOND)  # A full follower first asks for the stream's size, and then for a snapshot.
+        # A full follower asks for the stream's size and then for a snapshot, which the leader keeps for 20 s.
+        servers.run(30 * SECOND)
         judge.check_idle(servers)
         for drive in servers.drives.values():
             drive.capacity = _CAPACITY
