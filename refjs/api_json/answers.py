@@ -109,6 +109,8 @@ def stream_create(info: StreamInfo, profile: Profile, *, did_create: bool = True
 
 def stream_restored(info: StreamInfo, profile: Profile) -> bytes:
     """Encode the final response of a successful stream restore (STR-RST-002)."""
+    if info.cluster is None:  # A standalone nats-server leaves out the status of a mirror and of sources.
+        info = StreamInfo(info.config, info.created, info.state, info.ts)
     return _answer("stream_create_response", "," + _stream(info, profile))
 
 

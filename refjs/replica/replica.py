@@ -523,6 +523,8 @@ class Replica:
         if not self.consumers:
             return ()
         consumers = self._interest.match(subject)
+        if not consumers and b"" in subject.split(b"."):  # A transform can store a subject that no pattern matches.
+            return tuple([each for each in self.consumers.values() if not each.filters])
         return consumers if len(consumers) < 2 else tuple(dict.fromkeys(consumers))  # noqa: PLR2004
 
     def overlapping(self, filters: list[Subject]) -> list[Consumer]:

@@ -77,7 +77,7 @@ def _fit(config: StreamConfig, origin: StreamConfig, *, pedantic: bool) -> ApiEr
     """Check a mirror against its origin, and enable direct gets if the origin allows them (STR-CFG-025)."""
     if 0 < config.max_msg_size < origin.max_msg_size:
         return table.MIRROR_MAX_MESSAGE_SIZE_TOO_BIG
-    if origin.allow_direct and not config.mirror_direct and pedantic:
+    if pedantic and origin.allow_direct != config.mirror_direct:
         return table.PEDANTIC.filled("origin stream has direct get set, mirror has it disabled")
     config.mirror_direct = origin.allow_direct
     return None

@@ -90,7 +90,7 @@ class Target(NamedTuple):
     """The profile of the nats-server release that refjs imitates during the comparison."""
     restart: Restarter | None = None
     factors: Sequence[int] = STRETCHED
-    at_first: int = 16
+    at_first: int = 64
     """The initial number of timed traces that run concurrently.
 
     On a busy machine, the concurrency drops to as little as half, so that steps are still sent on time.
@@ -312,7 +312,7 @@ class InTime(_Concurrent):
     at_once = 300  # Traces with scheduled steps spend most of their time waiting.
 
     def _was_slow(self, recording: Recording) -> bool:
-        return recording.late > _LATENESS
+        return recording.late > self._target.factors[FAST] * _LATENESS
 
     def _prepare(self, trace: Trace, speed: int) -> tuple[Performer, Evaluate]:
         factor = self._target.factors[speed]

@@ -131,6 +131,7 @@ class StreamHost(SweptStream):
         self._pending_answers.created(assignment.reply)
         self.log: Log[GroupEntry]
         self.log, self.replica = engine.logs.open_group(assignment, config, engine.profile)
+        engine.free(self.replica.stream.store.discarded)  # The replay may have purged the stream.
         self._forgotten = [each.name for each in self.replica.consumers.values() if each.config.mem_storage]
         """The memory-storage consumers that existed before a server restart and must now be deleted (CON-CFG-024)."""
 
@@ -342,7 +343,7 @@ class StreamHost(SweptStream):
                 self._acks.refuse(reply, refused)
         elif reply.endswith(fast_batches.SUFFIX) and self.engine.profile.fast_batches:
             self._fast_batches.receive(config, message, reply)
-        elif needs_care and headers.has(published.headers(), atomic_batches.ID) and self.engine.profile.atomic_batches:
+        elif needs_care and headers.get(published.headers(), atomic_batches.ID) and self.engine.profile.atomic_batches:
             self._batches.receive(config, message, b"" if config.no_ack else reply)
         else:
             self._propose_messages(message, [reply])
