@@ -53,7 +53,7 @@ def _forget_subscriptions(draft: Draft, client: str) -> None:
 
 
 def _pattern(draft: Draft) -> str:
-    return draft.pick(*(_ODD_SUBJECTS if draft.is_odd() else _PATTERNS))
+    return draft.pick(*_ODD_SUBJECTS) if draft.is_odd() else draft.pick(*_PATTERNS)
 
 
 def subscribe(draft: Draft) -> None:

@@ -13,6 +13,7 @@ from refjs.conform.generator.streams import COPY, api_headers
 from refjs.conform.generator.values import HOUR, change_fields, draw_fields, draw_value
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Object
+from refjs.conform.traces.differences import UNSETTLED
 from refjs.jetstream.consumers.consumer_host import ConsumerHost
 from refjs.types.config import PriorityPolicy, Retention
 from refjs.types.units import MILLISECOND
@@ -182,7 +183,7 @@ def list_consumers(draft: Draft) -> None:
     if COPY in draft.streams():
         return
     body = draw_fields(draft, consumer_requests.PAGE, 0.5) or None
-    draft.ask(f"CONSUMER.{draft.pick('NAMES', 'LIST')}.{draft.stream_name}", body, "list")
+    draft.ask(f"CONSUMER.{draft.pick('NAMES', 'LIST')}.{draft.stream_name}", body, UNSETTLED)
 
 
 def audit_consumers(draft: Draft) -> None:

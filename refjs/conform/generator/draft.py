@@ -88,6 +88,7 @@ class Draft(TraceBuilder):
         self.profile = profile
         self._features: dict[str, bool] = {each: self.happens(_ODDS.get(each, 0.5)) for each in Option}
         self._features.update(fixed)
+        self._fixed = fixed
         self.is_timed = self.has(Option.TIME)
         restarts = self.has(Option.RESTARTS) or self.has(Option.ACCOUNTS)
         super().__init__(_RESTART_PACE if restarts else _TIMED_PACE if self.is_timed else _PACE, _SETTLE)
@@ -110,6 +111,10 @@ class Draft(TraceBuilder):
         if feature not in self._features:
             self._features[feature] = self.happens(probability)
         return self._features[feature]
+
+    def forbids(self, feature: str) -> bool:
+        """Return whether the caller has ruled out ``feature``, which the trace then does not use even by exception."""
+        return not self._fixed.get(feature, True)
 
     def options(self) -> frozenset[Option]:
         """Return the enabled options."""

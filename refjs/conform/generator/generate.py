@@ -14,7 +14,7 @@ from refjs.types.profile import DEFAULT, Profile
 
 _LENGTHS: Final = (8, 14, 14, 22, 22, 34)
 _DURATION_MAX: Final = 7_000
-_TIMED_DURATION_MAX: Final = 2_500
+_TIMED_DURATION_MAX: Final = 3_000
 """No operation starts after this many ms. An atomic batch would time out, and a timed trace would be slow to play."""
 
 
@@ -71,6 +71,17 @@ OPERATIONS: Final = (
 )
 _WITHOUT_JETSTREAM: Final = (Option.CORE, Option.CLIENTS)
 
+ANY_SERVER: Final[Mapping[str, bool]] = {Option.RESTARTS: False, Option.ACCOUNTS: False}
+"""The options for a server that the trace can neither restart nor configure."""
+STREAMS: Final[Mapping[str, bool]] = {**ANY_SERVER, Option.JETSTREAM: True, Option.CONSUMERS: False}
+CONSUMERS: Final[Mapping[str, bool]] = {**ANY_SERVER, Option.JETSTREAM: True, Option.CONSUMERS: True}
+WITH_RESTARTS: Final[Mapping[str, bool]] = {
+    **ANY_SERVER,
+    Option.JETSTREAM: True,
+    Option.FILE: True,
+    Option.RESTARTS: True,
+}
+
 
 class Generated(NamedTuple):
     """A random trace, the options that it enables, and the replies that refjs sent while it was drawn."""
@@ -95,8 +106,9 @@ def generate(seed: int, number: int, fixed: Mapping[str, bool] | None = None, pr
     for position in range(count):
         if position in restarts:
             servers.restart(draft, kill=kills[restarts.index(position)])
+            draft.wait(streams.CONNECTED_MS * (streams.COPY in draft.streams()))
             _audit(draft)
-        if draft.now < (_TIMED_DURATION_MAX if draft.is_timed else _DURATION_MAX):
+        if draft.now < (_TIMED_DURATION_MAX if draft.is_timed or restarts else _DURATION_MAX):
             _perform(draft, operations)
     if draft.is_timed:
         servers.pass_time(draft)
@@ -124,7 +136,8 @@ def _begin(draft: Draft) -> None:
     if draft.has(Option.ACCOUNTS):
         servers.set_up_accounts(draft)
     if not draft.has(Option.JETSTREAM):
-        for draft.client in clients.CLIENTS:
+        for client in clients.CLIENTS:
+            draft.client = client
             clients.connect(draft)
             clients.subscribe(draft)
         return
@@ -161,10 +174,12 @@ def _perform(draft: Draft, operations: list[Operation]) -> None:
 def _audit(draft: Draft) -> None:
     """Request the state of every stream and consumer, so that a difference that no reply has shown comes to light."""
     draft.client = ""
-    for draft.account in ("", servers.OTHER_ACCOUNT) if draft.has(Option.ACCOUNTS) else ("",):
+    for account in ("", servers.OTHER_ACCOUNT) if draft.has(Option.ACCOUNTS) else ("",):
+        draft.account = account
         streams.await_copies(draft)
-        for draft.stream_name in list(draft.streams()):
-            draft.look(draft.stream_name, "info")
+        for name in list(draft.streams()):
+            draft.stream_name = name
+            draft.look(name, "info")
             consumers.audit_consumers(draft)
             for seq in values.stored(draft)[-1:]:
                 draft.ask(f"STREAM.MSG.GET.{draft.stream_name}", {"seq": seq}, "get")

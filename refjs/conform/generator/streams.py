@@ -11,6 +11,7 @@ from refjs.conform.generator.draft import Draft, Option
 from refjs.conform.generator.values import change_fields, draw_fields, draw_value
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Object
+from refjs.conform.traces.differences import UNSETTLED
 from refjs.conform.traces.trace import ARCHIVE, Upload
 from refjs.types.config import Retention
 
@@ -19,6 +20,8 @@ _ENABLED: Final = 0.13
 _OWN: Final = ("name", "subjects", "storage", "mirror", "sources", "compression")
 """The fields that the operations set themselves."""
 _NOT_AT_FIRST: Final = (*_OWN, "sealed")
+CONNECTED_MS: Final = 350
+"""The time within which a mirror or source on nats-server connects to its origin."""
 _COPIED_MS: Final = 30
 _RELEASED_MS: Final = 1_500
 """The times within which refjs copies a message, and lets an interest or work queue stream remove it."""
@@ -85,9 +88,11 @@ def _add_origins(draft: Draft, config: Object) -> None:
 
 
 def _configure(draft: Draft, endpoint: str, config: Object) -> str:
-    lane = draft.ask(f"{endpoint}.{draft.stream_name}", config, "stream", headers=api_headers(draft))
+    lane = draft.ask(f"{endpoint}.{draft.stream_name}", config, UNSETTLED, headers=api_headers(draft))
     if "config" in draft.reply(lane):
         draft.configs[draft.account, draft.stream_name] = config
+        if COPY in draft.streams():
+            draft.rest(COPY, CONNECTED_MS)
     return lane
 
 
@@ -145,7 +150,7 @@ def list_streams(draft: Draft) -> None:
     """Request a page of streams or of their names. Other traces share the account, so the request has a subject."""
     body = draw_fields(draft, stream_requests.STREAM_LIST, 0.5, without=("subject",))
     subject = f"{values.root(draft)}.{draft.pick('>', 'a', 'x.*', 'none')}"
-    draft.ask(draft.pick("STREAM.NAMES", "STREAM.LIST"), {**body, "subject": subject}, "list")
+    draft.ask(draft.pick("STREAM.NAMES", "STREAM.LIST"), {**body, "subject": subject}, UNSETTLED)
 
 
 def get_account_info(draft: Draft) -> None:
@@ -189,7 +194,7 @@ def get_message(draft: Draft) -> None:
 
 
 def get_directly(draft: Draft) -> None:
-    """Request stored messages with a direct get, unless chance would decide whether the stream or its mirror answers."""
+    """Request stored messages with a direct get, unless either the stream or its mirror could answer."""
     copy, subject = draft.streams().get(COPY), f"DIRECT.GET.{draft.stream_name}"
     if draft.stream_name != COPY and copy is not None and copy.replica.stream.config.mirror_direct:
         return

@@ -243,6 +243,7 @@ def change_fields(draft: Draft, table: Struct, old: Object, probability: float, 
     """Return ``old`` with one or two fields set, changed or removed."""
     new = dict(old)
     names = [name for name in table.fields if name not in without and level_of_name(name) <= draft.profile.api_level]
+    names = [name for name in names if not draft.forbids(f"{table.go_type} {name}")]
     enabled = [name for name in names if draft.has(f"{table.go_type} {name}", probability)] or names
     for _ in range(draft.pick(1, 1, 2)):
         name = draft.pick(*(enabled if draft.happens(0.7) else names))

@@ -76,6 +76,8 @@ _SHARING: Final = 100
 """The maximum number of traces that are played together, so that one server restart serves all of them."""
 _WAITING: Final = 2 * _SHARING
 """The maximum number of traces that wait for a batch with the same restarts."""
+_OVERTAKEN: Final = 6
+"""One batch in this many starts with the trace that has waited longest."""
 _TRIES: Final = 3
 """The maximum number of attempts for a trace whose result is inconclusive because the machine is busy."""
 
@@ -338,6 +340,7 @@ class Interrupted(Comparison):
     def __init__(self, target: Target) -> None:
         self._target = target
         self._next: dict[str, tuple[Trace, int]] = {}
+        self._batches = 0
 
     def has_room(self) -> bool:
         return len(self._next) < _WAITING
@@ -367,15 +370,19 @@ class Interrupted(Comparison):
     def _choose(self) -> list[str]:
         """Return the prefixes of the traces in the next batch. Their restart sequences must begin in the same way.
 
-        The trace that has waited longest goes first. Traces of all speeds share a batch, because batches are slow.
+        The quickest trace goes first, with others of a similar duration, so that shrinking does not wait for long new
+        traces. Every few batches, the trace that has waited longest goes first instead.
         """
-        first, _ = next(iter(self._next.values()))
+        durations = {prefix: trace.end * self._target.factors[speed] for prefix, (trace, speed) in self._next.items()}
+        self._batches += 1
+        leader = min(durations, key=durations.__getitem__) if self._batches % _OVERTAKEN else next(iter(durations))
+        first, limit = self._next[leader][0], 2 * durations[leader]
         longest, is_configured = restarts_of(first), bool(setups_of(first))
-        chosen: list[str] = []
+        chosen = [leader]
         for prefix, (trace, _) in self._next.items():
             own = restarts_of(trace)
             fits = own[: len(longest)] == longest[: len(own)] and bool(setups_of(trace)) == is_configured
-            if fits and len(chosen) < _SHARING:
+            if fits and prefix != leader and durations[prefix] <= limit and len(chosen) < _SHARING:
                 chosen.append(prefix)
                 longest = max(longest, own, key=len)
         return chosen

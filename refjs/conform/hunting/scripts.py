@@ -13,7 +13,7 @@ from typing import Final, final
 from refjs.conform.families import FAMILIES, hunted
 from refjs.conform.families.needs import applies_to
 from refjs.conform.generator.draft import Option
-from refjs.conform.generator.generate import Generated, generate
+from refjs.conform.generator.generate import ANY_SERVER, WITH_RESTARTS, Generated, generate
 from refjs.conform.traces.builder import Case, depends_on_time, needs_time
 from refjs.conform.traces.compare import Observations, observe
 from refjs.conform.traces.run import try_here
@@ -125,14 +125,13 @@ class RandomCases:
     def _options(self, batch: int) -> Mapping[str, bool]:
         """Return the options that this kind of search decides. The traces of a batch share their restarts."""
         if self._need is not Need.RESTARTS:
-            return {Option.RESTARTS: False, Option.ACCOUNTS: False, Option.TIME: self._need is Need.TIME}
+            return {**ANY_SERVER, Option.TIME: self._need is Need.TIME}
         chance = Random(f"{self._seed}/{batch}")  # noqa: S311 - not a secret
         kills, kills_again = (bool(chance.getrandbits(1)) for _ in range(2))
         if self._part is Part.SETUPS:
             return {Option.ACCOUNTS: True, Option.KILL: kills, Option.SECOND_KILL: kills_again}
         kills = kills if self._part is Part.ALL else self._part is Part.KILLS
-        always = {Option.RESTARTS: True, Option.ACCOUNTS: False, Option.JETSTREAM: True, Option.FILE: True}
-        return {**always, Option.KILL: kills, Option.SECOND_KILL: kills_again}
+        return {**WITH_RESTARTS, Option.KILL: kills, Option.SECOND_KILL: kills_again}
 
     def expect(self, trace: Trace, profile: Profile) -> Observations:
         """Return the replies of refjs to ``trace``. Those to the latest random trace are already known."""

@@ -5,10 +5,18 @@ from __future__ import annotations
 import re
 from typing import Final
 
+from refjs.conform.matching import Json
 from refjs.conform.traces.compare import ANY_TIME, Mismatch, Observations, compare_as, is_creation_time
 from refjs.conform.traces.trace import Request, Trace
 from refjs.types.profile import Profile
 
+UNSETTLED: Final = "unsettled"
+"""The name prefix that marks a request whose response may show a consumer, mirror or source before it has caught up.
+
+The info requests that follow compare those values.
+"""
+_PAGES: Final = ("streams", "consumers")
+_PROGRESS: Final = ("mirror", "sources", "delivered", "ack_floor")
 _INDEX: Final = re.compile(r"\[(\d+)\]")
 _PULL: Final = "$JS.API.CONSUMER.MSG.NEXT."
 
@@ -19,11 +27,29 @@ def find_all(
     """Return the first difference in each lane. The earliest comes first, because it may have caused the others."""
     if compare_as(profile, ours, theirs, tolerance, strict=strict) is None:
         return []
+    ours, theirs = _settled(ours), _settled(theirs)
     found = (
         compare_as(profile, {lane: ours.get(lane, [])}, {lane: theirs.get(lane, [])}, tolerance, strict=strict)
         for lane in dict.fromkeys([*ours, *theirs])
     )
     return sorted(filter(None, found), key=lambda each: (is_creation_time(each), time_of(trace, ours, each)))
+
+
+def _settled(lanes: Observations) -> Observations:
+    """Remove the values that a server may still be changing from the responses in ``UNSETTLED`` lanes."""
+    return {lane: _without_progress(heard) if lane.startswith(UNSETTLED) else heard for lane, heard in lanes.items()}
+
+
+def _without_progress(heard: list[Json]) -> list[Json]:
+    def strip(body: Json) -> Json:
+        if not isinstance(body, dict):
+            return body
+        pages = {name: [*map(strip, each)] for name, each in body.items() if name in _PAGES and isinstance(each, list)}
+        return {name: each for name, each in (body | pages).items() if name not in _PROGRESS}
+
+    return [
+        {**each, "json": strip(each["json"])} if isinstance(each, dict) and "json" in each else each for each in heard
+    ]
 
 
 def time_of(trace: Trace, ours: Observations, mismatch: Mismatch) -> int:

@@ -39,7 +39,7 @@ settled.
 """
 
 ARCHIVE: Final = "archive"
-"""The name prefix that marks a subscription to a backup. Each server writes other bytes, so only the end is compared."""
+"""The name prefix that marks a subscription to a backup. The format differs, so only the end is compared."""
 
 _BYTES_MAX: Final = 64 << 20
 """The largest number of payload bytes that one step may send."""

@@ -1,0 +1,1 @@
+"""``make search``, which gives new random traces to the three judges and saves what fails."""
