@@ -12,7 +12,7 @@ QUICK := tests/unit tests/properties tests/conform/test_in_process.py::test_ever
 RERUNS := $(if $(CI),--max-suite-reruns=5)
 
 .PHONY: help demo test test-more quick lint format types types-all imports interop matrix matrix-check bench wheel compiled \
-	determinism nightly mutants notebooks package-check readme-check constraints clean
+	determinism nightly search mutants notebooks package-check readme-check constraints clean
 .DEFAULT_GOAL := help
 
 help: ## | list the targets
@@ -84,6 +84,9 @@ bench: $(CURRENT) ## | benchmark refjs beside nats-server (long)
 
 nightly: $(CURRENT) ## | run all tests with many new random examples (very long)
 	@HYPOTHESIS_PROFILE=nightly $(TESTS) -q -m "not interop"
+
+search: $(CURRENT) ## | give new random traces to the reference and to nats-server for ten minutes, and save failures in build/search
+	@$(BIN)/python -m tests.search $(SEARCH)
 
 mutants: $(CURRENT) ## | run mutation tests on the central modules (long); MUTANTS="--seed 2" selects another sample
 	@$(BIN)/python -m tests.tools.mutants $(MUTANTS)

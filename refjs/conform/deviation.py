@@ -89,6 +89,8 @@ class Deviation(msgspec.Struct, frozen=True, kw_only=True):
     """The number of seconds from the start of the hunt until the difference was found."""
     excused: str | None = None
     """The reason that the baseline gives, or None if the baseline does not cover the failure or the whole finding."""
+    known: str = ""
+    """The description of the known bug of nats-server that explains the difference."""
     reproduced: bool | None = None
     """Whether the finding's reproduction showed the difference again, or None if it was not run."""
 

@@ -10,16 +10,17 @@ import pytest
 from refjs.conform import corpus
 from refjs.conform.endpoint import endpoint_of
 from refjs.conform.families.needs import applies_to, needed_level
+from refjs.conform.generator.draft import Option
+from refjs.conform.generator.generate import STREAMS, random_trace
 from refjs.conform.hunting.causes import Cause, Causes
 from refjs.conform.hunting.command import duration
 from refjs.conform.hunting.scheduler import Comparison, Scheduler
-from refjs.conform.hunting.scripts import Need, at_random, generated, need_of
+from refjs.conform.hunting.scripts import Need, RandomCases, generated, need_of
 from refjs.conform.hunting.triage import Triage
 from refjs.conform.hunting.verdicts import Operated, portions
 from refjs.conform.traces.builder import Case
 from refjs.conform.traces.compare import ANY_TIME, compare
 from refjs.conform.traces.run import Finding, play_here
-from refjs.conform.traces.stream_traces import depends_on_time, stream_trace
 from refjs.conform.traces.trace import Trace
 from refjs.types.profile import DEFAULT, Profile, profile
 from tests.support.stream_scenario import Scenario
@@ -59,8 +60,7 @@ class BetweenReleases(Comparison):
 def _hunt(other: Profile, traces: int) -> list[Cause]:
     """Return the causes that come out of so many random traces."""
     causes, reported = Causes(), list[Cause]()
-    written = (stream_trace(3, number) for number in count())
-    timeless = (Case("", "", (), trace) for trace in written if not depends_on_time(trace))
+    timeless = (Case("", "", (), random_trace(3, number, {**STREAMS, Option.TIME: False})) for number in count())
     scheduler = Scheduler(BetweenReleases(other))
     triage = Triage(scheduler, causes, lambda cause, _: reported.append(cause))
     scheduler.run(map(triage.investigate, islice(timeless, traces)))
@@ -121,8 +121,8 @@ def test_each_cause_is_told_once_in_a_small_trace() -> None:
 def test_random_traces_use_only_the_features_of_the_release() -> None:
     """nats-server 2.10 has no priority groups, so no trace may demand their errors from it."""
     old = profile("2.10.25")
-    assert any(needed_level(case.trace) for case in islice(at_random(Need.TIME, 1), 10))
-    assert not any(needed_level(case.trace) for case in islice(at_random(Need.TIME, 1, old), 3))
+    assert any(needed_level(case.trace) for case in islice(RandomCases(Need.TIME, 1), 30))
+    assert not any(needed_level(case.trace) for case in islice(RandomCases(Need.TIME, 1, old), 30))
 
 
 @pytest.mark.parametrize(("limit", "applies"), [(-1, True), (-2, False)])
@@ -153,7 +153,7 @@ def test_a_comparison_that_is_given_up_leaves_nothing_behind() -> None:
 
 
 def _first(need: Need) -> Iterator[Case]:
-    return chain(islice(generated(need, DEFAULT, 1), 50), islice(at_random(need, 1), 20))
+    return chain(islice(generated(need, DEFAULT, 1), 50), islice(RandomCases(need, 1), 20))
 
 
 @pytest.mark.parametrize("need", list(Need))

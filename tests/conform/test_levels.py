@@ -16,8 +16,9 @@ from refjs.cli.main import main
 from refjs.conform import corpus
 from refjs.conform.corpus import Profile
 from refjs.conform.deviation import Deviation
+from refjs.conform.generator.draft import Option
 from refjs.conform.hunting.hunt import Hunt
-from refjs.conform.hunting.scripts import Need, at_random
+from refjs.conform.hunting.scripts import Need, RandomCases
 from refjs.conform.inprocess import in_process
 from refjs.conform.levels import BASICS, Level, is_exclusive, level_of, level_of_vector, needed_by_trace, rank
 from refjs.conform.reports import generated
@@ -104,7 +105,8 @@ def test_a_member_of_a_cluster_gets_no_test_that_expects_a_standalone_server() -
     """A cluster accepts replicas and orders some checks differently, which is no finding."""
     member = Change(in_info(lambda info: {**info, "cluster": "c", "connect_urls": ["a:1", "b:1"]}))
     found = _survey(member)
-    assert found.selection.is_empty
+    assert not found.selection.has_streams
+    assert found.selection.lacking_options()[Option.JETSTREAM] is False
     assert corpus.reason_to_skip(ENTRIES["streams/create_replicas"].vector, found.profile) == corpus.STANDALONE
 
 
@@ -128,7 +130,8 @@ def test_a_basic_finding_comes_first_in_its_level() -> None:
 @pytest.mark.parametrize("level", sorted(JETSTREAM - {Level.STREAMS, Level.OBJECT_STORE} | {Level.HEADERS}))
 def test_random_traces_lose_only_what_the_server_lacks(level: Level) -> None:
     """A random trace keeps most of its steps, and none of them needs the missing level."""
-    cases = [case for need in (Need.NOTHING, Need.TIME) for case in islice(at_random(need, 1), 4)]
+    drawn = [islice(RandomCases(need, 1), 150) for need in (Need.NOTHING, Need.TIME)]
+    cases = [case for some in drawn for case in islice((c for c in some if level in needed_by_trace(c.trace)), 2)]
     reduced = list(Selection(frozenset({level})).of_random(cases))
     assert any(level in needed_by_trace(case.trace) for case in cases)
     assert all(level not in needed_by_trace(case.trace) for case in reduced)

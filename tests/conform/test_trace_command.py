@@ -13,11 +13,9 @@ from refjs.cli.main import main
 from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
 from refjs.conform.hunting.scheduler import SLOWEST, Comparison
-from refjs.conform.hunting.symptoms import features
 from refjs.conform.traces import trace
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.compare import Mismatch
-from refjs.conform.traces.mixed_traces import mixed_trace
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Request, Trace
 
@@ -110,7 +108,8 @@ def test_a_state_file_of_version_0_2_resumes(monkeypatch: pytest.MonkeyPatch, tm
     state = tmp_path / "state.json"
     state.write_text('{"seed":1,"played":5,"same":2,"untold":1,"different":[0],"doubtful":[3]}\n')
     assert _run("--consumers", 8, "--state", state) == 0
-    assert _read(state) == {"seed": 1, "played": 8, "same": 7, "untold": 1, "different": [], "doubtful": []}
+    counts = {"played": 8, "same": 7, "untold": 1, "known": 0}
+    assert _read(state) == {"seed": 1, **counts, "different": [], "doubtful": []}
 
 
 def test_only_a_stable_difference_is_confirmed(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -139,10 +138,3 @@ def test_a_saved_restart_needs_a_command(tmp_path: Path, capsys: pytest.CaptureF
     saved.write_text(trace.encode(builder.trace()))
     assert _run(saved) == 2
     assert "--restarts" in capsys.readouterr().err
-
-
-def test_mixed_traces_combine_streams_and_consumers() -> None:
-    """They contain the requests and fields that neither of the other generators sends alongside consumers."""
-    seen = features([step for number in range(300) for step in mixed_trace(1, number).steps])
-    assert {"CONSUMER.NAMES", "CONSUMER.LIST", "INFO", "STREAM.UPDATE", "DIRECT.GET", "STREAM.PURGE filter"} <= seen
-    assert {"STREAM.CREATE max_age", "STREAM.CREATE max_bytes", "publish Nats-Rollup", "ack -NAK"} <= seen

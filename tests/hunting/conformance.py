@@ -23,7 +23,7 @@ from typing import Final
 from refjs.conform.check_server import IN_PROCESS, run_vectors
 from refjs.conform.deviation import Deviation
 from refjs.conform.hunting.hunt import Hunt
-from refjs.conform.hunting.scripts import Need, at_random, generated, need_of
+from refjs.conform.hunting.scripts import Need, RandomCases, generated, need_of
 from refjs.conform.matching import Json
 from refjs.conform.reports.summary import sentence
 from refjs.conform.run import Verdict
@@ -85,7 +85,7 @@ def _traces(args: Namespace) -> Iterator[tuple[str, Trace]]:
             if any(fnmatchcase(script.name, glob) for glob in args.case or ["*"]):
                 yield f"{script.name} ({need.name.lower()} {position})", script.trace
     for need in Need:
-        for number, script in enumerate(islice(at_random(need, args.seed), args.random)):
+        for number, script in enumerate(islice(RandomCases(need, args.seed), args.random)):
             yield f"random {need.name.lower()} {number}", script.trace
 
 

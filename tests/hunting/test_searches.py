@@ -58,8 +58,12 @@ def test_what_came_late_may_tell_of_something_else() -> None:
     answer = MsgReceived(b"_INBOX.1", b"1", b"", 0, b"{}")
     lanes = {"soon": [Heard(SECOND, answer)], "later": [Heard(3 * SECOND, answer)], "late": [Heard(6 * SECOND, answer)]}
     recording = Recording(prefix="", lanes=lanes)
-    for headers, outlived in (({}, ["late"]), ({"Nats-Schedule": "@every 1s"}, ["later", "late"])):
-        trace = Trace(steps=[Request(at=0, lane="soon", subject="s", headers=headers)], end=1)
+    for step, outlived in (
+        (Request(at=0, lane="soon", subject="$JS.API.CONSUMER.CREATE.S", json={"config": {}}), ["late"]),
+        (Request(at=0, lane="soon", subject="s", headers={"Nats-Schedule": "@every 1s"}), ["later", "late"]),
+        (Request(at=0, lane="soon", subject="s"), []),  # Without a timer, a late reply still shows a difference.
+    ):
+        trace = Trace(steps=[step], end=1)
         assert [lane for lane in (*lanes, "never") if is_outlived(trace, recording, lane)] == outlived
 
 

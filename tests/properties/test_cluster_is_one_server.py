@@ -12,10 +12,11 @@ from typing import Final
 
 import pytest
 
+from refjs.conform.traces.builder import depends_on_time
 from refjs.conform.traces.compare import ANY_TIME, compare
 from refjs.conform.traces.mixed_traces import mixed_trace
 from refjs.conform.traces.run import TOLERANCE, steady
-from refjs.conform.traces.stream_traces import depends_on_time, stream_trace
+from refjs.conform.traces.stream_traces import stream_trace
 from refjs.conform.traces.trace import Trace, encode
 from tests.support.group_traces import at_leisure, expected_of_cluster, placeless, play_there, unplaced
 

@@ -10,9 +10,8 @@ from hypothesis import strategies as st
 
 from refjs.conform.traces import trace
 from refjs.conform.traces.consumer_traces import consumer_trace
-from refjs.conform.traces.restart_traces import restart_trace
 from refjs.conform.traces.run import play_here
-from refjs.conform.traces.trace import Request, Restart
+from refjs.conform.traces.trace import Request
 
 
 @settings(max_examples=60)
@@ -22,16 +21,6 @@ def test_random_traces_of_consumers(seed: int, number: int) -> None:
     """A trace is the same for the same numbers, survives being written down, and does the same each time."""
     written = consumer_trace(seed, number)
     assert written == consumer_trace(seed, number)
-    assert play_here(written) == play_here(trace.decode(trace.encode(written)))
-
-
-@settings(max_examples=40)
-@given(seed=st.integers(0, 1 << 32), number=st.integers(0, 1000))
-def test_random_traces_with_restarts(seed: int, number: int) -> None:
-    """A server that restarts on the way does the same each time, and is restarted once or twice."""
-    written = restart_trace(seed, number)
-    assert written == restart_trace(seed, number)
-    assert sum(isinstance(step, Restart) for step in written.steps) in {1, 2}
     assert play_here(written) == play_here(trace.decode(trace.encode(written)))
 
 

@@ -5,10 +5,11 @@ from __future__ import annotations
 from typing import Final
 
 from refjs.conform.generator.draft import Draft, Option
+from refjs.conform.generator.values import last_seq, literal
 from refjs.conform.matching import Json
 from refjs.conform.traces.compare import MEMBER, UNORDERED
 from refjs.conform.traces.run import PREFIX
-from refjs.conform.traces.trace import Connect, Disconnect, Request, Send, Unsubscribe
+from refjs.conform.traces.trace import REST, Connect, Disconnect, Request, Send, Unsubscribe
 
 CLIENTS: Final = ("a", "b")
 _RAW: Final = "raw"
@@ -18,6 +19,12 @@ _PATTERNS: Final = (*_SUBJECTS, "k%.*", "k%.>", "k%.*.b", "k%.a.>", "k%.*.*", "k
 _ODD_SUBJECTS: Final = ("k%.*", "k%.>", "k%..a", "k%.a.", "k%.a*", "k%.>a", "k%.é")
 _OPTIONS: Final = ("verbose", "pedantic", "echo", "headers", "no_responders")
 _PAYLOADS: Final = ("", "x", "hello", "two\r\nlines", "MSG a 1 0\r\n", "\x00é")
+_RESERVED_REPLIES: Final = ("$JS.ACK.x", "$JS.API.STREAM.INFO.%S", "$JS.FC.x", "_GR_.x")
+_BLOCKS: Final = (
+    *("", " 503", " 100 Idle Heartbeat\r\nA: 1", "\r\nA", "\r\nA:1\r\nA: 2", "\r\n: 1"),
+    *("\r\nNats-Msg-Id:1", "\r\nNats-Msg-Id: 1\r\nNats-Msg-Id: 2", "\r\nA: 1\nNats-Msg-Id: 1"),
+)
+"""What follows the version in an unusual header block."""
 _MAX_PAYLOAD: Final = 1 << 20
 
 
@@ -97,10 +104,21 @@ def write_operations(draft: Draft) -> None:
     draft.add(Disconnect(at=draft.now, client=_RAW))
 
 
+def publish_header_block(draft: Draft) -> None:
+    """Publish to the current stream with a header block or a reply subject that no client library would write."""
+    block, payload, inbox = f"NATS/1.0{draft.pick(*_BLOCKS)}\r\n\r\n", draft.pick("", "x"), "_INBOX.%.raw"
+    reply = draft.pick(*_RESERVED_REPLIES) if draft.is_odd(0.3) else inbox
+    text = f"HPUB {literal(draft)} {reply} {len(block)} {len(block + payload)}\r\n{block}{payload}\r\n"
+    draft.add(Connect(at=draft.now, client=_RAW, lane=draft.lane("connection")))
+    draft.add(Send(at=draft.now, client=_RAW, lane=draft.lane("written"), text=f"SUB {inbox} s\r\n{text}"))
+    draft.look(draft.stream_name, REST)
+    draft.ask(f"STREAM.MSG.GET.{draft.stream_name}", {"seq": last_seq(draft)}, "get")
+
+
 def _operation(draft: Draft) -> str:
     sid, subject, payload = draft.pick("s", "s", "t", "é"), draft.pick(*_SUBJECTS), draft.pick("", "x", "a\r\nb", "%")
     size, block = len(payload.replace("%", PREFIX)), "NATS/1.0\r\nA: 1\r\n\r\n"
-    reply = [draft.pick("k%.b", "$JS.ACK.x", "_GR_.x") if draft.is_odd() else "k%.b"] * draft.happens(0.3)
+    reply = [draft.pick(*_RESERVED_REPLIES) if draft.is_odd() else "k%.b"] * draft.happens(0.3)
     with_headers = ["HPUB", subject, *reply, str(len(block)), str(len(block) + size)], f"{block}{payload}\r\n"
     words, body = draft.pick(
         (["SUB", _pattern(draft), sid], ""),

@@ -77,7 +77,7 @@ def _new_config(draft: Draft, name: str) -> Object:
         draft.has(f"{CONSUMER_CONFIG.go_type} {field}", odds)
     config |= draw_fields(draft, CONSUMER_CONFIG, _ENABLED, without=_unsuitable(draft, is_push=is_push))
     if is_push:
-        config["deliver_subject"] = f"p%.{draft.stream_name[1:]}.{name}"
+        config["deliver_subject"] = values.destination(draft, f"p%.{draft.stream_name[1:]}.{name}")
     elif values.enables(draft, "priorities", "priority_policy", 0.25) and draft.happens(0.8):
         config["priority_policy"] = draft.pick("overflow", "pinned_client", "prioritized")
     if stream is not None and stream.replica.stream.config.retention is Retention.WORK_QUEUE and draft.happens(0.9):
@@ -250,8 +250,8 @@ def _subscribe(draft: Draft, name: str) -> None:
     """Subscribe to a push consumer. A queue group gets one member, because chance would choose between two."""
     host, config = _consumers(draft).get(name), draft.configs.get((draft.account, f"{draft.stream_name}.{name}"), {})
     subject, group = config.get("deliver_subject"), host.consumer.config.deliver_group if host else ""
-    if host is not None and isinstance(subject, str) and not host.service.active() and group in {"", "q"}:
-        lane = draft.subscribe(subject, group)
+    if host is not None and str(subject).startswith("p%") and not host.service.active() and group in {"", "q"}:
+        lane = draft.subscribe(str(subject), group)
         draft.noted(f"subscriptions {draft.client}").append(lane)
         draft.noted(f"push subscriptions {draft.client}").append(lane)
 

@@ -89,6 +89,8 @@ class Draft(TraceBuilder):
         self._features: dict[str, bool] = {each: self.happens(_ODDS.get(each, 0.5)) for each in Option}
         self._features.update(fixed)
         self._fixed = fixed
+        self._may_retract = False
+        """Whether the latest step may still be removed, so that the server's clock must not advance yet."""
         self.is_timed = self.has(Option.TIME)
         restarts = self.has(Option.RESTARTS) or self.has(Option.ACCOUNTS)
         super().__init__(_RESTART_PACE if restarts else _TIMED_PACE if self.is_timed else _PACE, _SETTLE)
@@ -167,7 +169,8 @@ class Draft(TraceBuilder):
         client = "" if isinstance(step, Restart) else step.client or self.client
         super().add(replace(step, client=client) if client else step)
         self.rehearsal.play(self.steps[-1])
-        self._avoid_timers()
+        if not self._may_retract:
+            self._avoid_timers()
 
     def wait(self, ms: int) -> None:
         super().wait(ms)
@@ -189,20 +192,21 @@ class Draft(TraceBuilder):
 
         Most refused requests are removed from the trace. The result is empty if no request was accepted.
         """
+        accepted, self._may_retract = "", True
         for _ in range(_ATTEMPTS):
             count, now = len(self.steps), self.now
             lane = send()
             if len(self.steps) == count:
                 continue
-            if "error" not in self.reply(lane):
-                return lane
-            if self.happens(_KEEPS_REFUSED):
+            accepted = "" if "error" in self.reply(lane) else lane
+            if accepted or self.happens(_KEEPS_REFUSED):
                 break
-            if self.now == now + self._pace:  # Otherwise, the server has already passed a timer.
-                self.steps.pop()
-                self.rehearsal.retract()
-                self.now = now
-        return ""
+            self.steps.pop()
+            self.rehearsal.retract()
+            self.now = now
+        self._may_retract = False
+        self._avoid_timers()
+        return accepted
 
 
 def lanes_of(notes: Sequence[Json]) -> list[str]:

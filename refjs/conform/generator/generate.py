@@ -37,6 +37,7 @@ OPERATIONS: Final = (
     Operation(publishes.publish_atomic_batch, Option.HEADERS, 7, 0.15, "allow_atomic"),
     Operation(publishes.publish_fast_batch, Option.JETSTREAM, 7, 0.1, "allow_batched"),
     Operation(publishes.publish_schedule, Option.HEADERS, 4, 0.1, "allow_msg_schedules"),
+    Operation(clients.publish_header_block, Option.HEADERS, 2, 0.08),
     Operation(streams.create_stream, Option.JETSTREAM, 1),
     Operation(streams.update_stream, Option.JETSTREAM, 3),
     Operation(streams.delete_stream, Option.JETSTREAM, 0.7, 0.2),
@@ -116,6 +117,11 @@ def generate(seed: int, number: int, fixed: Mapping[str, bool] | None = None, pr
     trace = draft.trace()
     draft.rehearsal.wait_until(trace.end)
     return Generated(trace, draft.options(), draft.rehearsal.player.recording)
+
+
+def random_trace(seed: int, number: int, fixed: Mapping[str, bool] | None = None) -> Trace:
+    """Return only the trace that ``generate`` builds."""
+    return generate(seed, number, fixed).trace
 
 
 def _enabled_operations(draft: Draft) -> list[Operation]:

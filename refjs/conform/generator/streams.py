@@ -87,7 +87,16 @@ def _add_origins(draft: Draft, config: Object) -> None:
         del config["subjects"]
 
 
+def _spoilt(draft: Draft, config: Object) -> Object:
+    """Return ``config``, in which one of the fields that the operations set themselves may have a boundary value."""
+    if not draft.is_odd(0.2):
+        return config
+    name = draft.pick(*_OWN)
+    return {**config, name: "%N" if name == "name" else values.draw_boundary(draft, name, STREAM_CONFIG.fields[name])}
+
+
 def _configure(draft: Draft, endpoint: str, config: Object) -> str:
+    config = _spoilt(draft, config)
     lane = draft.ask(f"{endpoint}.{draft.stream_name}", config, UNSETTLED, headers=api_headers(draft))
     if "config" in draft.reply(lane):
         draft.configs[draft.account, draft.stream_name] = config
@@ -222,13 +231,14 @@ def back_up_and_restore(draft: Draft) -> None:
     """Back up a stream. Then usually delete it and restore it, sometimes with another setting."""
     name, subject = draft.stream_name, f"b%.{len(draft.steps)}"
     archive = draft.subscribe(subject, lane=draft.lane(ARCHIVE))
-    body = {**draw_fields(draft, backup.SNAPSHOT, 0.3, without=("deliver_subject",)), "deliver_subject": subject}
+    body = draw_fields(draft, backup.SNAPSHOT, 0.3, without=("deliver_subject",))
+    body["deliver_subject"] = values.destination(draft, subject)
     if "state" not in draft.reply(draft.ask(f"STREAM.SNAPSHOT.{name}", body, "backup")):
         return
     draft.rest(name)
     if draft.happens(0.9):
         draft.ask(f"STREAM.DELETE.{name}", kind="delete")
-    config = _changed_config(draft) if draft.happens(0.2) else draft.config
+    config = _spoilt(draft, _changed_config(draft) if draft.happens(0.2) else draft.config)
     restore = draft.ask(f"STREAM.RESTORE.{name}", {"config": config, "state": {}}, "restore")
     if "deliver_subject" in draft.reply(restore):
         draft.add(Upload(at=draft.now, lane=draft.lane("upload"), archive=archive, restore=restore))

@@ -25,7 +25,10 @@ LONG_AGO: Final = "2020-01-01T00:00:00Z"
 FAR_AHEAD: Final = "2090-01-01T00:00:00Z"
 _TAILS: Final = ("a", "a", "b", "c", "x.a", "x.b")
 _PATTERN_TAILS: Final = (">", ">", "*", "x.*", "*.a", "x.>", "a", "a", "b", "x.a", "none")
-_ODD_SUBJECTS: Final = ("", "%..a", "%.a.", "%.>.a", "%.a b", "%.*x", "%.a>", "%")
+_ODD_SUBJECTS: Final = ("", "%..a", "%.a.", "%.>.a", "%.a b", "%.*x", "%.a>", "%.a>", "%.x.a>", "%")
+_ODD_TAILS: Final = ("a>", "ab", "*x", "x.a>", "é")
+"""Valid ends of a subject that resemble wildcards or other subjects."""
+_ODD_DESTINATIONS: Final = ("$JS.API.STREAM.INFO.%S", "$JS.ACK.%S", "r%.a\r\nb", "r%.a b", "r%.*", "%.a", "")
 _ODD_TEXTS: Final = ("", " ", "a b", "a.b", "*", ">", "a/b", "é", "a" * 256)
 _SHORT_MS: Final = (110, 170, 260, 410)
 _CENTURY: Final = 100 * 365 * 24 * HOUR
@@ -42,7 +45,8 @@ def literal(draft: Draft) -> str:
     """Return a subject that the current stream most likely listens to."""
     listened = draft.config.get("subjects")
     patterns = [str(each).encode() for each in listened] if isinstance(listened, list) else []
-    candidates = [f"{first}.{tail}" for first in ("%", "t%", "o%") for tail in _TAILS]
+    tails = _ODD_TAILS if draft.is_odd(0.15) else _TAILS
+    candidates = [f"{first}.{tail}" for first in ("%", "t%", "o%") for tail in tails]
     found = [each for each in candidates if any(matches(pattern, each.encode()) for pattern in patterns)]
     return draft.pick(*found) if found and draft.happens(0.98) else f"{root(draft)}.{draft.pick(*_TAILS)}"
 
@@ -127,18 +131,23 @@ def _deadline(draft: Draft) -> str:
     return draft.pick(LONG_AGO, *[f"{{@{HOUR // MILLISECOND}}}"] * 2)
 
 
+def destination(draft: Draft, usual: str) -> str:
+    """Return ``usual``, or rarely a subject to which the server should refuse to send."""
+    return draft.pick(*_ODD_DESTINATIONS) if draft.is_odd(0.15) else usual
+
+
 def transform(draft: Draft, first: str = "d%") -> Object:
     """Return a subject transform whose destinations start with the token ``first``."""
-    source, destination = draft.pick(
+    source, target = draft.pick(
         (">", ">"),
         ("a", "b"),
         ("*", "{{wildcard(1)}}"),
         ("x.*", "y.{{wildcard(1)}}"),
         ("*.*", "$2.$1"),
         ("*", "{{partition(2,1)}}.{{wildcard(1)}}"),
-        ("*.*", "{{split(1,x)}}.{{slicefromleft(2,1)}}"),
+        ("*.*", "{{split(1,x)}}.{{wildcard(2)}}" if draft.is_odd(0.3) else "{{split(1,y)}}.{{slicefromleft(2,1)}}"),
     )
-    return {"src": f"{root(draft)}.{source}", "dest": f"{first}.{destination}"}
+    return {"src": f"{root(draft)}.{source}", "dest": destination(draft, f"{first}.{target}")}
 
 
 def _one_of(*choices: Json) -> Callable[[Draft], Json]:
@@ -154,8 +163,8 @@ _MEANINGS: Final[Mapping[str, Callable[[Draft], Json]]] = {
     "max_bytes": size,
     "max_msg_size": _one_of(4, 30, 90),
     "first_seq": _one_of(1, 2, 10, 1000),
-    "offset": _one_of(0, 1, 2, 9),
-    "num_replicas": _one_of(0, 1),
+    "offset": _one_of(0, 1, 2, 9, -1),
+    "num_replicas": _one_of(0, 1, 1, 3),
     "subject_transform": lambda draft: transform(draft, draft.pick(root(draft), "d%")),
     "subject_transforms": lambda draft: [transform(draft) for _ in range(draft.pick(1, 1, 2))],
     "republish": lambda draft: {**transform(draft, "r%"), "headers_only": draft.happens(0.3)},
@@ -179,7 +188,7 @@ _MEANINGS: Final[Mapping[str, Callable[[Draft], Json]]] = {
 def draw_value(draft: Draft, name: str, kind: Kind) -> Json:
     """Return a value for the field ``name``."""
     if draft.is_odd():
-        return _draw_boundary(draft, name, kind)
+        return draw_boundary(draft, name, kind)
     if name in _MEANINGS:
         return _MEANINGS[name](draft)
     match kind:
@@ -205,7 +214,7 @@ def _draw_scalar(draft: Draft, kind: Kind) -> Json:
     return drawers.get(kind, count)(draft)
 
 
-def _draw_boundary(draft: Draft, name: str, kind: Kind) -> Json:
+def draw_boundary(draft: Draft, name: str, kind: Kind) -> Json:
     """Return a value at the edge of the field's type, or just outside it."""
     choices: list[Json] = [None, draft.pick("x", 1.5, [0], {"x": 1})]
     if kind is fields.DURATION:

@@ -31,8 +31,8 @@ _SAVE_SECONDS: Final = 2.0
 class CampaignState(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
     """The progress of a run of random traces.
 
-    Each trace with a number below ``played`` is counted in exactly one of ``same``, ``untold``, ``different`` and
-    ``doubtful``.
+    Each trace with a number below ``played`` is counted in exactly one of ``same``, ``untold``, ``known``,
+    ``different`` and ``doubtful``.
     """
 
     seed: int
@@ -40,12 +40,15 @@ class CampaignState(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
     same: int = 0
     untold: int = 0
     """The number of traces for which the comparison with refjs was inconclusive."""
+    known: int = 0
+    """The number of traces that showed a known bug of nats-server."""
     different: list[int] = []
     doubtful: list[int] = []
     """The numbers of the traces that have no verdict yet. A resumed run plays the traces without a verdict first."""
 
     def __str__(self) -> str:
-        return f"{self.same:,} same, {len(self.different):,} different, {self.untold:,} inconclusive"
+        known = f", {self.known:,} with a known bug of nats-server" if self.known else ""
+        return f"{self.same:,} same, {len(self.different):,} different, {self.untold:,} inconclusive{known}"
 
     def record(self, number: int, finding: Finding | None) -> None:
         """Record whether the server matched refjs on the trace with the given number."""
@@ -56,6 +59,8 @@ class CampaignState(msgspec.Struct, kw_only=True, forbid_unknown_fields=True):
             self.same += 1
         elif finding.inconclusive:
             self.untold += 1
+        elif finding.known:
+            self.known += 1
         else:
             self.different.append(number)
 
@@ -90,10 +95,12 @@ def save(path: Path, state: CampaignState) -> None:
 class Campaign:
     """Compares a server with refjs on the traces that ``source`` generates.
 
-    If ``path`` is given, the progress of the run is saved in that file.
+    If ``path`` is given, the progress of the run is saved in that file. With ``recognises``, the known bugs of
+    nats-server are counted separately from other differences.
     """
 
-    def __init__(self, source: Source, seed: int, path: Path | None = None) -> None:
+    def __init__(self, source: Source, seed: int, path: Path | None = None, *, recognises: bool = True) -> None:
+        self._recognises = recognises
         self.state = state = CampaignState(seed=seed) if path is None else load(path, seed)
         # The state file does not hold the details of differences, so the traces that differed earlier are played again.
         state.doubtful, state.different = sorted({*state.different, *state.doubtful}), []
@@ -108,7 +115,7 @@ class Campaign:
 
         def report(number: int, finding: Finding | None) -> None:
             state.record(number, finding)
-            if finding is not None and not finding.inconclusive:
+            if finding is not None and not finding.inconclusive and not finding.known:
                 self.findings.append(finding)
             progress.update(description=f"Playing traces ({state})", completed=state.played - len(state.doubtful))
             if time.monotonic() > self._saved + _SAVE_SECONDS:
@@ -119,7 +126,9 @@ class Campaign:
         try:
             if jobs == 1:
                 for batch in batches:
-                    check(target, {number: self._source(number) for number in batch}, report)
+                    check(
+                        target, {number: self._source(number) for number in batch}, report, recognises=self._recognises
+                    )
                 return
             with get_context("spawn").Pool(jobs, _prepare_worker) as pool:
                 results = pool.imap(partial(_check_in_worker, target, self._source), batches)
@@ -141,5 +150,7 @@ def _prepare_worker() -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
 
 
-def _check_in_worker(target: Target, source: Source, numbers: Sequence[int]) -> dict[int, Finding]:
-    return check(target, {number: source(number) for number in numbers})
+def _check_in_worker(target: Target, source: Source, numbers: Sequence[int]) -> dict[int, Finding | None]:
+    findings: dict[int, Finding | None] = {}
+    check(target, {number: source(number) for number in numbers}, findings.__setitem__, recognises=True)
+    return findings

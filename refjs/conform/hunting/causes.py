@@ -8,6 +8,7 @@ from typing import Final, final
 import msgspec
 
 from refjs.conform.endpoint import endpoint_of
+from refjs.conform.hunting import known_bugs
 from refjs.conform.hunting.symptoms import features, name_of, step_of, symptom_of
 from refjs.conform.matching import Json
 from refjs.conform.traces.compare import is_creation_time
@@ -18,6 +19,7 @@ _CREATES: Final = ("STREAM.CREATE", "STREAM.UPDATE", "CONSUMER.CREATE", "CONSUME
 """Later steps depend on these requests. To avoid a known bug, ``beyond`` removes only some of their fields."""
 _VARIANTS: Final = 10
 """The number of differences with one symptom after which a search spends no more time on that symptom."""
+_KNOWN_VARIANTS: Final = 3
 
 
 @final
@@ -29,6 +31,7 @@ class Cause:
         self.minimal = minimal
         self.explains = 1
         self.symptom = symptom_of(finding)
+        self.is_known_bug = known_bugs.match(finding) is not None
         # No setting affects a creation time, so one trace explains all others with that symptom.
         self.parts = frozenset[str]() if is_creation_time(finding.mismatch) else features(finding.trace.steps)
 
@@ -58,9 +61,14 @@ class Causes:
         return known
 
     def is_exhausted(self, finding: Finding) -> bool:
-        """Return whether the limit on differences with the symptom of ``finding`` has been reached."""
-        symptom = symptom_of(finding)
-        return sum(cause.symptom == symptom for cause in self._all) >= _VARIANTS
+        """Return whether the limit on differences with the symptom of ``finding`` has been reached.
+
+        Known bugs have a lower limit. It applies only to traces that match a known bug, so it hides no other trace.
+        """
+        symptom, may_be_known = symptom_of(finding), known_bugs.match(finding) is not None
+        same = (cause for cause in self._all if cause.symptom == symptom)
+        known = [cause.is_known_bug for cause in same]
+        return known.count(False) >= _VARIANTS or (may_be_known and known.count(True) >= _KNOWN_VARIANTS)
 
     def add(self, finding: Finding, *, minimal: bool) -> Cause | None:
         """Record a confirmed difference. Return None if it repeats a known one."""

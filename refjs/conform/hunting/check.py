@@ -6,10 +6,12 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import closing
 from typing import Final, TypeVar
 
+from refjs.conform.hunting import known_bugs
 from refjs.conform.hunting.comparisons import Target
 from refjs.conform.hunting.scheduler import FAST, SLOWER, SLOWEST, Scheduler, Task, confirm
 from refjs.conform.hunting.scripts import Need, need_of
 from refjs.conform.hunting.shrink import shrink
+from refjs.conform.hunting.symptoms import cut
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
 
@@ -26,17 +28,27 @@ def check(
     target: Target,
     traces: Mapping[_Key, Trace],
     report: Callable[[_Key, Finding | None], None] = lambda _key, _finding: None,
+    *,
+    recognises: bool = False,
 ) -> dict[_Key, Finding]:
     """Play each trace up to four times, and return a finding for each trace that differs from refjs every time.
 
     A returned finding is marked inconclusive if the difference could not be confirmed. ``report`` is called with each
     trace's result as soon as the result is known. Raises ``TargetError`` if the server is unreachable.
+
+    With ``recognises``, a trace that may show a known bug of nats-server is shrunk. If the shrunk trace still matches
+    that bug, the finding is reported with ``known`` set, and is not returned.
     """
     findings: dict[_Key, Finding] = {}
 
     def task(key: _Key) -> Task[None]:
         finding = yield from confirm(traces[key], _SPEEDS)
-        if finding is not None:
+        if recognises and finding is not None and not finding.inconclusive and known_bugs.match(finding):
+            small = yield from shrink(cut(finding))
+            finding = finding._replace(inconclusive=True) if small is None else small
+            bug = None if small is None else known_bugs.match(small)
+            finding = finding if bug is None else finding._replace(known=bug.id)
+        if finding is not None and not finding.known:
             findings[key] = finding
         report(key, finding)
 

@@ -37,7 +37,7 @@ STRETCHED: Final = (3, 5, 8)
 """The factors by which a trace's delays are multiplied at the playback speeds ``FAST``, ``SLOWER`` and ``SLOWEST``."""
 UNSTRETCHED: Final = (1, 1, 1)
 """Traces from files are not slowed down, because ``stretched`` cannot scale some durations, such as message TTLs."""
-RESTARTING: Final = (1, 3, 5)
+RESTARTING: Final = (1, 2, 3)
 """The factors for traces with restarts in a hunt. They are small, because few of those traces depend on timing."""
 _PATIENCE: Final = (
     Patience(silence=25 * MILLISECOND, timeout=SECOND),
@@ -92,7 +92,7 @@ class Target(NamedTuple):
     """The profile of the nats-server release that refjs imitates during the comparison."""
     restart: Restarter | None = None
     factors: Sequence[int] = STRETCHED
-    at_first: int = 64
+    at_first: int = 16
     """The initial number of timed traces that run concurrently.
 
     On a busy machine, the concurrency drops to as little as half, so that steps are still sent on time.
@@ -283,7 +283,8 @@ class InSteps(_Concurrent):
             found = find_all(trace, target.profile, expected, actual, ANY_TIME, strict=target.strict)
             if not found:
                 return None
-            return Finding(trace, found[0], expected, actual, is_outlived(trace, recording, found[0].lane), found[1:])
+            is_late = is_outlived(trace, recording, found[0].lane)
+            return Finding(trace, found[0], expected, actual, is_late, found[1:], recording.from_nats_server)
 
         return Pace(trace, _new_prefix(), ours, _PATIENCE[speed]), evaluate
 
@@ -370,12 +371,14 @@ class Interrupted(Comparison):
     def _choose(self) -> list[str]:
         """Return the prefixes of the traces in the next batch. Their restart sequences must begin in the same way.
 
-        The quickest trace goes first, with others of a similar duration, so that shrinking does not wait for long new
-        traces. Every few batches, the trace that has waited longest goes first instead.
+        A confirmation goes first, or else the quickest trace, so that shrinking does not wait for long new traces.
+        Others of a similar duration join it. Every few batches, the trace that has waited longest goes first instead.
         """
         durations = {prefix: trace.end * self._target.factors[speed] for prefix, (trace, speed) in self._next.items()}
         self._batches += 1
-        leader = min(durations, key=durations.__getitem__) if self._batches % _OVERTAKEN else next(iter(durations))
+        leader = next(iter(durations))
+        if self._batches % _OVERTAKEN:
+            leader = min(durations, key=lambda prefix: (self._next[prefix][1] == FAST, durations[prefix]))
         first, limit = self._next[leader][0], 2 * durations[leader]
         longest, is_configured = restarts_of(first), bool(setups_of(first))
         chosen = [leader]

@@ -19,9 +19,10 @@ from msgspec.structs import replace
 
 from refjs.conform import corpus
 from refjs.conform.access import at_any_port
-from refjs.conform.check_server import survey_server
+from refjs.conform.check_server import IN_PROCESS, survey_server
 from refjs.conform.corpus import Entry
 from refjs.conform.deviation import Deviation
+from refjs.conform.hunting import known_bugs
 from refjs.conform.hunting.scripts import Need, Part
 from refjs.conform.hunting.search import Caught, Done, Fatal, Message, Search, Stopped, Untried, search
 from refjs.conform.hunting.triage import Dropped
@@ -37,6 +38,7 @@ from refjs.conform.reports.passes import Passes
 from refjs.conform.reports.results import Results
 from refjs.conform.run import Outcome, Report
 from refjs.conform.selection import Selection
+from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
 from refjs.lazy_dataclass import dataclass
 
@@ -228,6 +230,8 @@ class Hunt:
         """Start a search in a child process, which sends its findings through a pipe until the time ``end``."""
         if self._selection.is_empty or (need is not Need.NOTHING and not self._selection.has_streams):
             return
+        if self._location == IN_PROCESS:  # Traces get their expected replies from that same server.
+            return
         ours, theirs = _SPAWN.Pipe(duplex=False)
         seconds = end - time.monotonic()
         task = Search(
@@ -271,8 +275,7 @@ class Hunt:
             case Caught(need, finding, case, minimal):
                 self._caught.setdefault(connection, []).append(finding.trace)
                 with recorded(self.results.errors, "describing a difference"):
-                    self._of_traces += failures.of_trace(finding, case, needs=need.value, minimal=minimal)
-                self._regroup()
+                    self._note_difference(finding, failures.of_trace(finding, case, needs=need.value, minimal=minimal))
             case Fatal(need, reason, trace, log, suspects):
                 self._of_traces.append(failures.of_crash(trace, reason, log, needs=need.value, suspects=suspects))
                 self._regroup()
@@ -280,9 +283,23 @@ class Hunt:
                 del self._running[connection]
                 self._note_done(message, self._caught.pop(connection, []))
 
+    def _note_difference(self, finding: Finding, found: Sequence[Deviation]) -> None:
+        bug = known_bugs.match(finding)
+        if bug is None:
+            self._of_traces += found
+            self._regroup()
+            return
+        if not found[0].minimal:  # A long trace matches many bugs by chance.
+            self._dropped[Dropped.UNSHRUNK] += 1
+            return
+        new = replace(found[0], id=f"known-{bug.id}", known=bug.describe(), seconds=self._now())
+        candidates = sorted([*self.results.known, new], key=lambda each: -len(each.earlier))
+        self.results.known = [*{each.known: each for each in candidates}.values()]
+
     def _note_done(self, done: Done, caught: Sequence[Trace]) -> None:
         self.played, self.random = self.played + done.played, self.random + done.random
         self._dropped.update(done.dropped)
+        self.results.random_traces.append({"need": done.need.name, "part": done.part.name, "count": done.random})
         explains = dict(zip(map(id, caught), done.explains, strict=False))
         self._of_traces = [
             replace(each, explains=explains.get(id(each.trace), each.explains)) for each in self._of_traces

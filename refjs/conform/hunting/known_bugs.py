@@ -31,9 +31,8 @@ class KnownBug(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     intended: bool = False
 
     def describe(self) -> str:
-        """Return the reason with which a report excuses the difference."""
-        kind = "an intentional difference from nats-server" if self.intended else "a known bug of nats-server"
-        return f"{kind} ({self.id}): {self.title}"
+        """Return the sentence with which a report lists the difference."""
+        return f"{self.title} ({self.id}{', an intended difference' * self.intended})"
 
 
 @cache
@@ -43,7 +42,9 @@ def read() -> list[KnownBug]:
 
 
 def match(finding: Finding) -> KnownBug | None:
-    """Return the first known bug that explains a difference."""
+    """Return the first known bug that explains a difference, or None if the server is not nats-server."""
+    if not finding.from_nats_server:
+        return None
     symptom, lines = " ".join(symptom_of(finding)), [line_of(step) for step in finding.trace.steps]
     for bug in read():
         if re.search(bug.shows, symptom) and any(_occur_in_order(patterns, lines) for patterns in bug.steps):

@@ -18,7 +18,7 @@ from refjs.conform.traces.builder import Case, depends_on_time, needs_time
 from refjs.conform.traces.compare import Observations, observe
 from refjs.conform.traces.run import try_here
 from refjs.conform.traces.trace import Restart, Trace, has_restarts, restarts_of, setups_of
-from refjs.types.profile import Profile
+from refjs.types.profile import DEFAULT, Profile
 
 BATCH: Final = 100
 """The number of consecutive traces with restarts that can share their restarts."""
@@ -106,7 +106,9 @@ def _in_turns(chosen: Iterable[Case], kind: Callable[[Case], str]) -> list[Case]
 class RandomCases:
     """An endless sequence of random traces that require ``need``. The sequence depends only on the arguments."""
 
-    def __init__(self, need: Need, seed: int, profile: Profile, part: Part, lacking: Mapping[str, bool]) -> None:
+    def __init__(
+        self, need: Need, seed: int, profile: Profile = DEFAULT, part: Part = Part.ALL, lacking: Mapping[str, bool] = {}
+    ) -> None:
         self._need = need
         self._seed = seed
         self._profile = profile

@@ -38,6 +38,8 @@ _RESERVE_MAX: Final = 40.0
 """The fraction of a search's time, and the most seconds, that are left for confirming and shrinking the last traces."""
 _RANDOM_STEPS: Final = 2
 """The number of random steps for each step of a generated case. Vectors also take time, so this is more than one."""
+_TIMED_AT_FIRST: Final = 64
+"""The number of timed traces that start together. A random trace waits for much longer than a generated case."""
 _WITH_ACCOUNTS: Final = Setup(accounts=(Account(name="A"),))
 
 
@@ -166,7 +168,7 @@ class Searcher:
             chosen = generated(task.need, target.profile, task.seed, task.part)
             self._generated += self._possible(server, task.selection.of_generated(chosen))
         drawn = RandomCases(task.need, task.seed, target.profile, task.part, task.selection.lacking_options())
-        target = target._replace(expect=drawn.expect)
+        target = target._replace(expect=drawn.expect, at_first=_TIMED_AT_FIRST)
         scheduler = Scheduler(target.comparison(task.need))
         triage = Triage(scheduler, self._causes, self._send_cause)
         reserve = min(_RESERVE * task.seconds, _RESERVE_MAX)

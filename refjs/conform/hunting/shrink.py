@@ -6,6 +6,7 @@ of JSON bodies, headers or pauses.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
@@ -15,12 +16,15 @@ from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, Batch, Task, confir
 from refjs.conform.hunting.symptoms import Symptom, has_no_effect, shows, symptom_of
 from refjs.conform.matching import Json
 from refjs.conform.traces.run import Finding
-from refjs.conform.traces.trace import Connect, Disconnect, Request, Restart, Send, Step, Trace, configures
+from refjs.conform.traces.trace import REST, Connect, Disconnect, Request, Restart, Send, Step, Trace, configures
 
 _PACE: Final = 15
 _SETTLE: Final = 300
 _KEPT: Final = ("name", "storage", "stream_name")
 """JSON fields that are never removed, because removing them would change what the trace tests."""
+
+_BACKGROUND: Final = re.compile(rb'"(mirror|sources|Nats-Schedule)":|"do":"send"')
+"""Matches the steps whose effects a server completes after it has replied."""
 
 _STEP: Final = "step"
 _GAP: Final = "gap"
@@ -130,7 +134,7 @@ def _paths(value: Json) -> Iterator[tuple[str, ...]]:
 
 
 def _apply(trace: Trace, edits: Sequence[_Edit]) -> Trace:
-    dropped = {edit.at for edit in edits if edit.kind == _STEP}
+    dropped = _without_needed_waits(trace, {edit.at for edit in edits if edit.kind == _STEP})
     gaps = {edit.at for edit in edits if edit.kind == _GAP}
     steps: list[Step] = []
     earlier = last = 0
@@ -148,6 +152,15 @@ def _apply(trace: Trace, edits: Sequence[_Edit]) -> Trace:
     if len(trace.steps) in gaps:
         earlier += trace.end - last - _SETTLE
     return Trace(steps=steps, end=trace.end - earlier)
+
+
+def _without_needed_waits(trace: Trace, dropped: set[int]) -> set[int]:
+    """Keep each step that waits for the background work of the step before it. A race would look like a difference."""
+    left = [step for index, step in enumerate(trace.steps) if index not in dropped]
+    if not _BACKGROUND.search(msgspec.json.encode(left)):
+        return dropped
+    waits = (index for index, step in enumerate(trace.steps) if getattr(step, "lane", "").startswith(REST))
+    return dropped - {index for index in waits if index - 1 not in dropped}
 
 
 def _without(step: Step, edits: Sequence[_Edit]) -> Step:

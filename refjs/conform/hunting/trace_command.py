@@ -15,6 +15,9 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 import msgspec
 from rich.console import Console
 
+from refjs.conform.generator.draft import Option
+from refjs.conform.generator.generate import ANY_SERVER, CONSUMERS, STREAMS, WITH_RESTARTS, random_trace
+from refjs.conform.hunting import known_bugs
 from refjs.conform.hunting.campaign import Campaign, Source
 from refjs.conform.hunting.check import shrink_all
 from refjs.conform.hunting.comparisons import UNSTRETCHED, Target
@@ -22,11 +25,7 @@ from refjs.conform.limits import MAX_SEED, whole_number
 from refjs.conform.owned import OwnedServer
 from refjs.conform.redaction import Secrets
 from refjs.conform.traces import trace
-from refjs.conform.traces.consumer_traces import consumer_trace
-from refjs.conform.traces.mixed_traces import mixed_trace
-from refjs.conform.traces.restart_traces import restart_trace
 from refjs.conform.traces.run import Finding
-from refjs.conform.traces.stream_traces import stream_trace
 from refjs.conform.traces.trace import TraceError, has_restarts
 from refjs.terminal import Progress
 
@@ -56,7 +55,7 @@ limits:
   at most {_MAX_TRACES:,} traces and {_MAX_JOBS} jobs; a seed has at most 64 bits
 
 exit codes:
-  0  no difference was confirmed
+  0  no difference was confirmed, or random traces showed only known bugs of nats-server
   1  the server differs from refjs; each difference is printed as a trace that you can save and replay
   2  usage error, or an invalid trace or state file
   3  the server is unreachable or is not a NATS server
@@ -100,7 +99,7 @@ def run(args: argparse.Namespace, console: Console) -> int:
     """
     source, count = _source(args)
     began, target = time.monotonic(), Target(args.against, at_first=100)
-    campaign = Campaign(source, args.seed, None if args.file else args.state)
+    campaign = Campaign(source, args.seed, None if args.file else args.state, recognises=args.file is None)
     if args.file is not None:
         target = target._replace(factors=UNSTRETCHED)
     found, interrupted = None, False
@@ -130,13 +129,16 @@ def _source(args: argparse.Namespace) -> tuple[Source, int]:
         if has_restarts(saved) and args.restarts is None:
             raise TraceError(f"{args.file} restarts the server: pass the command that starts it with --restarts.")
         return lambda _: saved, 1
-    if args.consumers is not None:
-        return partial(consumer_trace if args.restarts is None else restart_trace, args.seed), args.consumers
-    if args.restarts is not None:
+    if args.restarts is not None and args.consumers is None:
         raise TraceError("--restarts works only with --consumers or a trace file.")
+    fixed, count = {**ANY_SERVER, Option.JETSTREAM: True}, args.random
     if args.streams is not None:
-        return partial(stream_trace, args.seed), args.streams
-    return partial(mixed_trace, args.seed), args.random
+        fixed, count = {**STREAMS}, args.streams
+    elif args.consumers is not None:
+        fixed, count = {**CONSUMERS}, args.consumers
+    if args.restarts is not None:
+        fixed |= {**WITH_RESTARTS, Option.KILL: bool(args.seed & 1), Option.SECOND_KILL: bool(args.seed & 2)}
+    return partial(random_trace, args.seed, fixed=fixed), count
 
 
 def _distinct(findings: Sequence[Finding]) -> list[Finding]:
@@ -171,6 +173,7 @@ def _report(
 def describe(finding: Finding) -> str:
     """Describe the first difference in a finding, and include the trace as JSON that can be saved and replayed."""
     lane, location, ours, theirs = finding.mismatch
+    bug = known_bugs.match(finding)
     return "\n".join(
         [
             "The server differs from refjs in this trace (replay it with: refjs conform trace FILE --against URL):",
@@ -181,5 +184,6 @@ def describe(finding: Finding) -> str:
             "All messages on that lane:",
             f"  refjs:  {json.dumps(finding.ours.get(lane, []))}",
             f"  server: {json.dumps(finding.theirs.get(lane, []))}",
+            *([] if bug is None else [f"This resembles a known bug of nats-server: {bug.describe()}"]),
         ]
     )

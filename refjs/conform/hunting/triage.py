@@ -38,6 +38,7 @@ class Dropped(Enum):
     GONE = "did not appear again at a slower speed"
     CHANGED = "appeared in another form at a slower speed"
     UNSTABLE = "stopped appearing while the trace was shrunk"
+    UNSHRUNK = "resembled a known bug, because there was no time to shrink the trace"
 
 
 class _Difference(NamedTuple):

@@ -43,6 +43,7 @@ def finding_json(finding: Deviation, scripts: Scripts | None) -> dict[str, Json]
         "needs": finding.needs,
         "seconds": finding.seconds,
         "excused": finding.excused,
+        "known": finding.known,
         "reproduced": finding.reproduced,
         "scripts": None if scripts is None else scripts._asdict(),
         "trace": None if finding.trace is None else json.loads(trace.encode(finding.trace)),

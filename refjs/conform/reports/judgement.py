@@ -27,7 +27,7 @@ Confirm: TypeAlias = Callable[[Sequence[Deviation], Results], Sequence[Deviation
 
 
 class Judgement(NamedTuple):
-    """The findings of a run, sorted into four lists that do not overlap, and the final verdicts of the vectors."""
+    """The findings of a run, sorted into five lists that do not overlap, and the final verdicts of the vectors."""
 
     target: str
     new: Sequence[Deviation]
@@ -37,12 +37,15 @@ class Judgement(NamedTuple):
     tolerated: Sequence[Deviation]
     """The findings that only imitate nats-server. The list is empty in strict mode."""
     excused: Sequence[Deviation]
+    known: Sequence[Deviation]
+    """The known bugs of nats-server that traces showed."""
     verdicts: Report | None
     card: Scorecard | None
     untried: Sequence[str]
     """One sentence for each kind of test that did not run."""
     errors: Sequence[Mapping[str, str]]
     """The internal errors, without secrets."""
+    random_traces: Sequence[Mapping[str, str | int]]
 
     @property
     def exit_code(self) -> int:
@@ -81,10 +84,12 @@ def judge(
         unconfirmed=[each for each in failing if _is_doubtful(each)],
         tolerated=tolerated,
         excused=excused,
+        known=[redacted(each, secrets) for each in results.known],
         verdicts=verdicts,
         card=None if verdicts is None else scorecard_of(verdicts, new, wanted),
         untried=[secrets.redact(each) for each in results.untried],
         errors=errors_of(results),
+        random_traces=results.random_traces,
     )
 
 

@@ -92,7 +92,7 @@ def _write_files(args: argparse.Namespace, judged: Judgement, results: Results) 
 
 
 def _listed(judged: Judgement) -> Iterator[Deviation]:
-    for findings in (judged.new, judged.unconfirmed, judged.tolerated, judged.excused):
+    for findings in (judged.new, judged.unconfirmed, judged.tolerated, judged.excused, judged.known):
         yield from findings
 
 
@@ -116,15 +116,18 @@ def _as_json(judged: Judgement, scripts: Mapping[str, Scripts]) -> str:
         "deviations": [*judged.new, *judged.excused],
         "unconfirmed": judged.unconfirmed,
         "imitation": judged.tolerated,
+        "known": judged.known,
     }
     described |= {name: [finding_json(each, scripts.get(each.id)) for each in found] for name, found in lists.items()}
-    return json.dumps({**described, "untried": judged.untried, "internal_errors": judged.errors}, indent=2) + "\n"
+    notes = {"random_traces": judged.random_traces, "untried": judged.untried, "internal_errors": judged.errors}
+    return json.dumps({**described, **notes}, indent=2) + "\n"
 
 
 def _as_junit(judged: Judgement, _scripts: Mapping[str, Scripts]) -> str:
     """Return JUnit XML, with an extra suite for the findings that no vector shows and for internal errors."""
     cases = [("failure", each.id, sentence(each)) for each in judged.new if not each.vectors]
     cases += [("skipped", each.id, str(each.excused)) for each in judged.excused if not each.vectors]
+    cases += [("skipped", each.id, each.known) for each in judged.known]
     cases += [("error", "internal error", each["sentence"]) for each in judged.errors]
     counts = {"tests": len(cases)}
     for name, kind in (("failures", "failure"), ("skipped", "skipped"), ("errors", "error")):

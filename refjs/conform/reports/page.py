@@ -73,6 +73,7 @@ def as_page(judged: Judgement, scripts: Mapping[str, Scripts]) -> str:
         "Not seen again when run alone": judged.unconfirmed,
         "Differences that no official client acts on": judged.tolerated,
         "Excused by the baseline": judged.excused,
+        "Known bugs of nats-server": judged.known,
     }
     sections = [(capitalised(level), list(found)) for level, found in groupby(judged.new, _section_of)]
     sections += [(heading, list(found)) for heading, found in others.items() if found]
@@ -145,6 +146,8 @@ def _article(finding: Deviation, scripts: Scripts | None, *, is_open: bool) -> s
 
 
 def _details(finding: Deviation) -> Iterator[tuple[str, str]]:
+    if finding.known:
+        yield "known", _text(finding.known)
     if finding.excused is not None:
         yield "baseline", _text(finding.excused)
     if steps := steps_in_words(finding):

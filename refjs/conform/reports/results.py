@@ -26,9 +26,13 @@ class Results:
     jobs: int = 8
     verdicts: Report | None = None
     failures: list[Deviation] = field(default_factory=list)
+    known: list[Deviation] = field(default_factory=list)
+    """The shortest failure for each known bug that appeared. These are not in ``failures``."""
     errors: list[InternalError] = field(default_factory=list)
     untried: list[str] = field(default_factory=list)
     """One sentence for each part of a hunt that did not run."""
+    random_traces: list[dict[str, str | int]] = field(default_factory=list)
+    """The kind of each search of a hunt, and the number of random traces that it started."""
     interrupted: bool = False
 
     @property

@@ -52,6 +52,11 @@ def print_findings(console: Console, judged: Judgement, *, verbose: bool) -> Non
         _print(console, f"The server differs from nats-server in {ways} that no official client acts on{hint}")
         for finding in judged.tolerated if verbose else ():
             print_in_brief(console, finding)
+    if judged.known:
+        hint = ":" if verbose else " (--verbose lists them)."
+        _print(console, f"The traces showed {counted(len(judged.known), 'known bug')} of nats-server{hint}")
+        for finding in judged.known if verbose else ():
+            _print(console, finding.known)
     if judged.new or judged.excused:
         excused = f", and {len(judged.excused):,} excused by the baseline" if judged.excused else ""
         first = f" Fix this one first: {sentence(judged.new[0])}" if len(judged.new) > 1 else ""

@@ -103,6 +103,8 @@ class Recording:
     """
     release: str = ""
     """The version that the server reported in INFO. The same version string also appears in stream metadata."""
+    from_nats_server: bool = False
+    """Whether the server's INFO named a Go version, as that of nats-server does."""
     names: dict[str, str] = field(default_factory=dict)
     lanes: dict[str, list[Heard]] = field(default_factory=dict)
     errors: list[str] = field(default_factory=list)
@@ -260,6 +262,7 @@ class Player:
     def retract(self) -> bytes:
         """Forget the latest step, which the server has refused. Return the bytes that cancel its reply subscription."""
         self._next -= 1
+        self._acted = self._start  # The next attempt takes this step's time.
         self.recording.times.pop()
         lane = getattr(self._trace.steps[self._next], "lane", "")
         self.recording.lanes.pop(lane, None)
@@ -388,8 +391,8 @@ class Player:
         at = int(match[1])
         if self._sent is not None:
             sent = (time for step, time in zip(self._trace.steps, self._sent, strict=False) if step.at >= at)
-            return format_time(self.recording.began + next(sent, at * MILLISECOND))
-        return format_time(self.recording.began + after(self.recording.delays, at) * MILLISECOND)
+            return _in_full(self.recording.began + next(sent, at * MILLISECOND))
+        return _in_full(self.recording.began + after(self.recording.delays, at) * MILLISECOND)
 
     def _stamp(self, match: re.Match[str]) -> str:
         message = self._reply(match[1]).get("message")
@@ -476,6 +479,7 @@ class Player:
                     info = json.loads(event.json)
                     self.recording.server_names[str(info.get("server_name"))] = None
                     self.recording.release = str(info.get("version", ""))
+                    self.recording.from_nats_server = str(info.get("go")).startswith("go1.")
                     self.recording.needs_login = bool(info.get("auth_required"))
                 case _:
                     self._note_event(connection, "+OK", now)
@@ -556,6 +560,12 @@ class Player:
         else:
             self.recording.errors.append(reason)
             self.finished = self._lost = True
+
+
+def _in_full(time: Nanos) -> str:
+    """Format a time with all nine decimals, so that the size of a stored header does not depend on the clock."""
+    seconds, _, decimals = format_time(time).removesuffix("Z").partition(".")
+    return f"{seconds}.{decimals:0<9}Z"
 
 
 def _fields(step: Step) -> Mapping[str, Json]:

@@ -62,7 +62,8 @@ def find(
     if jitter and any(not differs(each)[1] for each in others):
         return None
     first, *later = mismatches
-    return Finding(trace, first, after_conversion(trace, ours), after_conversion(trace, theirs), later=later)
+    expected, actual = after_conversion(trace, ours), after_conversion(trace, theirs)
+    return Finding(trace, first, expected, actual, later=later, from_nats_server=recording.from_nats_server)
 
 
 def shifted_earlier(trace: Trace, time: int) -> Trace:

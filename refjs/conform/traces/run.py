@@ -56,6 +56,9 @@ class Finding(NamedTuple):
     """
     later: Sequence[Mismatch] = ()
     """The first difference in each other lane, in the order of the trace."""
+    from_nats_server: bool = False
+    known: str = ""
+    """The ID of the known bug of nats-server that the shrunk trace shows."""
 
 
 def play_here(trace: Trace, profile: Profile = DEFAULT) -> Observations:

@@ -5,15 +5,11 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from refjs.conform.matching import Json
 from refjs.conform.traces import publish_requests as requests
 from refjs.conform.traces.draft import Draft
 from refjs.conform.traces.source_traces import write_copies
-from refjs.conform.traces.trace import Request, Trace
-from refjs.types.units import SECOND
+from refjs.conform.traces.trace import Trace
 
-_LONG: Final = 60 * SECOND
-"""A duration that is longer than any trace."""
 _TIMED: Final = 0.15
 """The fraction of traces in which messages or message IDs may expire.
 
@@ -54,13 +50,3 @@ def stream_trace(seed: int, number: int) -> Trace:
     if draft.timed:
         draft.settle = _SETTLE_TIMED
     return draft.trace()
-
-
-def depends_on_time(trace: Trace) -> bool:
-    """Return whether messages or message IDs can expire during ``trace``, so that the timing of steps matters."""
-    bodies = [step.json for step in trace.steps if isinstance(step, Request)]
-    return any(_ends_soon(body.get(name)) for body in bodies if isinstance(body, dict) for name in requests.TIMED)
-
-
-def _ends_soon(age: Json) -> bool:
-    return isinstance(age, int) and 0 < age < _LONG

@@ -17,9 +17,8 @@ from refjs.conform import families
 from refjs.conform.endpoint import PUBLISH, endpoint_of
 from refjs.conform.families.hunted.steps import restart
 from refjs.conform.matching import Json
-from refjs.conform.traces.builder import Case, TraceBuilder, needs_time
+from refjs.conform.traces.builder import Case, TraceBuilder, depends_on_time, needs_time
 from refjs.conform.traces.compare import UNORDERED
-from refjs.conform.traces.stream_traces import depends_on_time
 from refjs.conform.traces.trace import Request, Step, Trace, has_restarts
 
 _ENDINGS: Final[Mapping[str, tuple[bool, ...]]] = {

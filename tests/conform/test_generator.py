@@ -1,0 +1,117 @@
+"""The generator of random traces draws everything that the server accepts, and its traces can be replayed."""
+
+from __future__ import annotations
+
+import pkgutil
+import re
+from collections.abc import Iterator
+from importlib import import_module
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+import refjs
+from refjs import api_json
+from refjs.api_json.cluster_requests import STEP_DOWN
+from refjs.api_json.fields import Record, Struct
+from refjs.conform.endpoint import endpoint_of
+from refjs.conform.generator.draft import Draft, Option
+from refjs.conform.generator.generate import ANY_SERVER, WITH_RESTARTS, generate, random_trace
+from refjs.conform.hunting.symptoms import name_of
+from refjs.conform.traces import trace
+from refjs.conform.traces.compare import body_of, compare, observe
+from refjs.conform.traces.run import play_here
+from refjs.conform.traces.trace import Request, Restart, Step
+from refjs.jetstream.api import api_service
+from refjs.types.json_syntax import Json
+
+_NOT_FROM_CLIENTS: Final = re.compile(
+    r"JSApiMeta|StreamState|StreamInfo|SequencePair|Pending|ConsumerState|SnapshotConsumer|Lost|^$"
+)
+"""The tables of system account requests, of responses and of the contents of backups."""
+_ONLY_SENT: Final = {
+    *("Consumer-Stalled", "Last-Sequence", "Msg-Size", "Num-Pending", "Pending-Bytes", "Pending-Messages", "Pin-Id"),
+    *("Sequence", "Stream", "Stream-Identity", "Subject", "Time-Stamp", "UpTo-Sequence"),
+}
+"""The headers that the server writes, and never reads from a client."""
+
+
+def _tables() -> Iterator[Struct]:
+    for module in pkgutil.iter_modules(api_json.__path__):
+        members = vars(import_module(f"{api_json.__name__}.{module.name}")).values()
+        yield from (each for each in members if isinstance(each, Struct) and not _NOT_FROM_CLIENTS.search(each.go_type))
+
+
+def _accepted() -> set[str]:
+    """Return the endpoints, the fields and the headers that a standalone server accepts from an ordinary client."""
+    endpoints = {*api_service._FOR_META, *api_service._FOR_STREAM} - {*api_service._OF_OPERATORS}
+    found = {".".join(each.words) for each in endpoints} | {"CONSUMER.MSG.NEXT", "DIRECT.GET"}
+    found |= {f"{table.go_type} {name}" for table in _tables() for name in table.fields}
+    root = Path(refjs.__file__).parent
+    source = "".join(path.read_text() for folder in ("stream", "jetstream") for path in (root / folder).rglob("*.py"))
+    headers = re.findall(r'b"Nats-([\w-]*\w)"|name == b"([A-Z][\w-]+)"', source)
+    return found | {f"Nats-{name}" for name in map("".join, headers) if name not in _ONLY_SENT}
+
+
+def _drawn(step: Step) -> set[str]:
+    """Return a step's endpoint and headers, and the fields that a standalone server refuses without decoding."""
+    if not isinstance(step, Request):
+        return set(getattr(step, "headers", ()))
+    endpoint = re.match(r"\$JS\.API\.([A-Z_]{3,}(?:\.[A-Z_]{3,})*)", step.subject)
+    undecoded = step.json if "STEPDOWN" in step.subject and isinstance(step.json, dict) else {}
+    return {*step.headers, *(endpoint.groups() if endpoint else ()), *(f"{STEP_DOWN.go_type} {n}" for n in undecoded)}
+
+
+def test_every_endpoint_field_and_header_of_the_server_is_drawn(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The server's decoder reports the fields. Rare choices are made more often, so that few traces are needed."""
+    missing, read_into, happens = _accepted(), Struct.read_into, Draft.happens
+    assert {"STREAM.PURGE", "server.StreamConfig max_age", "Nats-Expected-Stream", "Nats-Batch-Id"} <= missing
+
+    def spy(table: Struct, record: Record, node: Json, path: str, *, strict: bool) -> None:
+        missing.difference_update(f"{table.go_type} {name}" for name in node.keys)
+        read_into(table, record, node, path, strict=strict)
+
+    monkeypatch.setattr(Struct, "read_into", spy)
+    monkeypatch.setattr(Draft, "happens", lambda draft, odds: happens(draft, odds and max(odds, 0.4)))
+    options = {**dict.fromkeys(Option, True), Option.RESTARTS: False, Option.TIME: False, Option.LARGE: False}
+    for number in range(1500):
+        missing.difference_update(*map(_drawn, random_trace(1, number, options).steps))
+        if not missing:
+            break
+    assert missing == set()
+
+
+def test_a_saved_trace_gets_the_replies_from_which_it_was_drawn() -> None:
+    """A hunt expects those replies without playing the trace again. The same numbers also give the same trace."""
+    for number in range(25):
+        drawn = generate(2, number)
+        saved = trace.decode(trace.encode(drawn.trace))
+        assert saved == random_trace(2, number) != random_trace(3, number)
+        assert compare(observe(drawn.recording), play_here(saved), 1) is None, number
+
+
+def test_most_requests_are_valid() -> None:
+    """Steps come from the server's state, so they name streams, consumers and sequences that exist."""
+    replies = [
+        body_of(heard[0])
+        for number in range(30)
+        for heard in observe(generate(4, number, ANY_SERVER).recording).values()
+        if heard and body_of(heard[0])
+    ]
+    assert 0.02 < sum("error" in each for each in replies) / len(replies) < 0.3
+
+
+def test_a_trace_without_jetstream_uses_only_the_core_protocol() -> None:
+    """A server that has nothing else can play it."""
+    steps = [step for n in range(20) for step in random_trace(5, n, {**ANY_SERVER, Option.JETSTREAM: False}).steps]
+    assert {endpoint_of(step.subject) for step in steps if isinstance(step, Request)} == {"publish"}
+    assert {"connect", "subscribe", "unsubscribe", "send"} <= set(map(name_of, steps))
+
+
+@pytest.mark.parametrize("kill", [False, True])
+def test_a_trace_restarts_the_server_in_the_requested_way(*, kill: bool) -> None:
+    """Traces that run together share their restarts."""
+    for number in range(5):
+        steps = random_trace(6, number, {**WITH_RESTARTS, Option.KILL: kill, Option.SECOND_KILL: kill}).steps
+        assert [step.kill for step in steps if isinstance(step, Restart)] in ([kill], [kill, kill])

@@ -1,0 +1,42 @@
+"""Lets nats-server judge new traces, by running ``refjs conform hunt --random-only``."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import subprocess
+import sys
+from pathlib import Path
+
+from refjs.conform.hunting.scripts import Need, Part, RandomCases
+from refjs.conform.traces.trace import decode, encode
+from tests.search.in_process import Outcome
+from tests.search.pairs import Pairs, features_of
+
+START = "{binary} -js -a 127.0.0.1 -p {{port}} -sd {{store}}"
+
+
+def hunt(binary: Path, report: Path, seconds: float, *flags: str) -> dict[str, object]:
+    """Run a hunt against servers that ``binary`` starts, and return its JSON report."""
+    start = START.format(binary=shlex.quote(str(binary)))
+    command = [sys.executable, "-m", "refjs", "conform", "hunt", "--start", start, "--budget", f"{round(seconds)}s"]
+    subprocess.run([*command, "--json", report, *flags], check=False, stdout=subprocess.DEVNULL)
+    return json.loads(report.read_text(encoding="utf-8"))
+
+
+def search(binary: Path, seed: int, seconds: float, folder: Path) -> Outcome:
+    """Hunt for ``seconds``, and save the trace of each deviation that is not a known bug."""
+    flags = ("--random-only", "--seed", str(seed), "--html", str(folder / "oracle.html"))
+    report = hunt(binary, folder / "oracle.json", seconds, *flags)
+    failures = [each["sentence"] for each in report["internal_errors"]]
+    for number, finding in enumerate(report["deviations"]):
+        path = folder / f"oracle-{number}.json"
+        if finding["trace"] is not None:
+            path.write_text(encode(decode(json.dumps(finding["trace"]))), encoding="utf-8")
+        failures.append(f"{path if finding['trace'] else finding['id']}: {finding['sentence']}")
+    pairs, searches = Pairs(), report["random_traces"]
+    for each in searches:  # The same seed gives the same traces again.
+        cases = RandomCases(Need[each["need"]], seed, part=Part[each["part"]])
+        for case, _ in zip(cases, range(each["count"]), strict=False):
+            pairs.add(features_of(case.trace))
+    return Outcome("oracle", sum(each["count"] for each in searches), pairs, failures)
