@@ -244,7 +244,9 @@ class Pulls:
 
     def pause(self, seconds: int) -> None:
         """Pause the consumer for ``seconds``, or resume the consumer if ``seconds`` is 0."""
-        self.config.pause_until = self.now + seconds * SECOND if seconds else None
+        until = self.now + seconds * SECOND if seconds else None
+        self.changes.retry |= until != self.config.pause_until  # As ``ConsumerHost`` does (CON-PUL-020).
+        self.config.pause_until = until
         self.replica.apply(CreateConsumer("c", encode_config(self.config), self.now))
         self.queue.pause(self.config.pause_until or 0, self.now)
         self._compare()

@@ -35,10 +35,10 @@ class JetStream:
 
     def __init__(self, config: StreamConfig | None = None, now: int = 0) -> None:
         config = config or StreamConfig()
-        if error := check_stream(config):
-            raise ValueError(error.description)
         if config.sealed:
             raise ValueError("stream configuration for create can not be sealed")
+        if error := check_stream(config):
+            raise ValueError(error.description)
         self.now = now
         self.stream = Stream(config)
         self.queues: dict[str, PullQueue] = {}
@@ -162,6 +162,23 @@ class JetStream:
         if queue.requests and not queue.paused_until:
             queue.consumer.skip_unmatched()
 
+    def pause_consumer(self, name: str, until: int) -> ApiError | None:
+        """Pause a consumer until the time ``until``. A time in the past resumes the consumer (CON-PAU-001)."""
+        queue = self.queues.get(name)
+        if queue is None:
+            return CONSUMER_NOT_FOUND
+        before = queue.consumer.undelivered()
+        queue.pause(until if until > self.now else 0, self.now)
+        self._ack_on_delivery(queue.consumer, before)
+        return None
+
+    def unpin(self, name: str) -> None:
+        """Unpin the pinned client of an existing consumer (CON-PRI-004)."""
+        queue = self.queues[name]
+        before = queue.consumer.undelivered()
+        queue.unpin(self.now)
+        self._ack_on_delivery(queue.consumer, before)
+
     def consumer_info(self, name: str) -> ConsumerInfo | ApiError:
         """Return the counters that a CONSUMER.INFO response reports."""
         queue = self.queues.get(name)
@@ -179,7 +196,9 @@ class JetStream:
             return request
         before = queue.consumer.undelivered()
         queue.add(request, self.now)
-        if request in queue.requests and not queue.paused_until:
+        # A request with a wrong pin ID waits until the server has found a message for it.
+        has_waited = request in queue.requests or request.status == "423 Nats-Wrong-Pin-Id"
+        if has_waited and not queue.paused_until:
             queue.consumer.skip_unmatched()
         self._ack_on_delivery(queue.consumer, before)
         self._propagate()
@@ -223,10 +242,13 @@ class JetStream:
             raise ValueError("the duration must not be negative")
         end = self.now + duration
         while self.now < end:
-            deadlines = [time for queue in self.queues.values() for time in queue.deadlines()]
-            deadlines += [self.stream.next_deadline() or 0, end]
-            self.now = min(time for time in deadlines if time > self.now)
+            self.now = min(self.next_deadline() or end, end)
             self.fire_timers()
+
+    def next_deadline(self) -> int | None:
+        """Return the time at which the next timer fires, or None if no timer is running."""
+        deadlines = [time for queue in self.queues.values() for time in queue.deadlines()]
+        return min((time for time in [*deadlines, self.stream.next_deadline() or 0] if time > self.now), default=None)
 
     def fire_timers(self) -> None:
         """Fire every timer that is due by ``now``. Messages expire first, and then each consumer's timers fire."""

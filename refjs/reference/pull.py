@@ -155,10 +155,11 @@ class PullQueue:
     def pause(self, until: int, now: int) -> None:
         """Pause delivery until the time ``until``, or resume delivery if ``until`` is 0.
 
-        The consumer's timers keep running while the consumer is paused (CON-PAU-002).
+        The consumer's timers keep running while the consumer is paused (CON-PAU-002). A new pause ends the ``no_wait``
+        requests that ``max_ack_pending`` blocks (CON-PUL-020).
         """
-        self.paused_until = until
-        self.serve(now, woken=False)
+        changed, self.paused_until = until != self.paused_until, until
+        self.serve(now, woken=changed)
 
     def unpin(self, now: int) -> None:
         """Unpin the pinned client, so that the next pull request without a pin ID is pinned (CON-PRI-004)."""

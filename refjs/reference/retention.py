@@ -73,7 +73,7 @@ def check_work_queue(config: ConsumerConfig, others: list[Consumer], *, is_new: 
         return ApiError(10098, "workqueue stream requires explicit ack")
     if is_new and config.deliver_policy != "all":
         return ApiError(10101, "consumer must be deliver all on workqueue stream")
-    if is_new and others and not config.filters():
+    if others and not config.filters():
         return ApiError(10099, "multiple non-filtered consumers not allowed on workqueue stream")
     taken = [pattern for other in others for pattern in other.config.filters() or (">",)]
     if any(overlap(mine, theirs) for mine in config.filters() for theirs in taken):
