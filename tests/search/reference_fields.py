@@ -1,0 +1,112 @@
+"""Converts the JSON of an API request into the dataclasses of ``refjs.reference``.
+
+The names and types of the supported fields come from those dataclasses, so a new field needs no change here.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping
+from functools import cache
+from typing import Any, Final, Literal, TypeVar, get_args, get_origin, get_type_hints
+
+from refjs.types.time_text import parse_time
+
+_T = TypeVar("_T")
+
+WITHOUT_EFFECT: Final[Mapping[str, tuple[object, ...]]] = {
+    "description": ("d", "e"),
+    "compression": ("s2", "none"),
+    "num_replicas": (0, 1),
+    **dict.fromkeys(("allow_direct", "allow_atomic", "allow_batched", "no_erase"), (False, True)),
+}
+"""The fields that change nothing that the reference models, each with values that a server always accepts."""
+_MAY_BE_UNLIMITED: Final = (
+    *("max_msgs", "max_bytes", "max_msgs_per_subject", "max_msg_size"),
+    *("max_deliver", "max_ack_pending"),
+)
+_ZERO_MEANS_DEFAULT: Final = ("max_waiting", "priority_timeout")
+"""The fields for which the reference has the default value itself, whereas a request can also have 0."""
+_INTEGER_MAX: Final = (1 << 31) - 1
+_DURATION_MAX: Final = 1 << 62
+_PATTERN: Final = re.compile(r"(([\w-]+|\*)\.)*([\w-]+|\*|>)", re.ASCII)
+
+
+class UnmodelledError(Exception):
+    """The reference has no rule for a request. The message names the part that it lacks."""
+
+
+def require(condition: object, what: str) -> None:
+    """Raise ``UnmodelledError`` unless ``condition`` holds."""
+    if not condition:
+        raise UnmodelledError(what)
+
+
+def is_pattern(text: object) -> bool:
+    """Return whether ``text`` is a valid subject or filter. The reference does not validate subjects."""
+    return isinstance(text, str) and bool(_PATTERN.fullmatch(text))
+
+
+def parse_object(payload: bytes) -> dict[str, Any]:
+    """Return the fields of a JSON object that are not null. An empty payload has no fields."""
+    try:
+        body = json.loads(payload or b"{}")
+    except (ValueError, RecursionError) as error:
+        raise UnmodelledError("invalid JSON") from error
+    require(isinstance(body, dict), "JSON that is not an object")
+    return {name: value for name, value in body.items() if value is not None}
+
+
+@cache
+def field_types(record: type) -> Mapping[str, Any]:
+    """Return the type of each field of a dataclass."""
+    return get_type_hints(record)
+
+
+def build_record(record: type[_T], body: Mapping[str, Any]) -> _T:
+    """Return the dataclass instance that ``body`` describes."""
+    kind: type = record  # mypy does not regard ``type[_T]`` as hashable.
+    return record(**convert_fields(body, field_types(kind)))
+
+
+def convert_fields(body: Mapping[str, Any], types: Mapping[str, Any]) -> dict[str, Any]:
+    """Convert each field of ``body`` to its type in ``types``, and leave out the fields that have no effect."""
+    converted = {}
+    for name, value in body.items():
+        if name in types:
+            converted[name] = _convert_value(name, value, types[name])
+        else:
+            accepted = WITHOUT_EFFECT.get(name, ())
+            require(any(value == each and type(value) is type(each) for each in accepted), name)
+    return {name: value for name, value in converted.items() if value or name not in _ZERO_MEANS_DEFAULT}
+
+
+def _convert_value(name: str, value: object, kind: object) -> object:
+    if get_origin(kind) is Literal:
+        require(value in get_args(kind), name)
+    elif get_origin(kind) is tuple:
+        require(isinstance(value, list), name)
+        assert isinstance(value, list)
+        require(all(value), name)
+        return tuple(_convert_value(name, each, get_args(kind)[0]) for each in value)
+    elif kind == int | None:  # The reference uses this type only for timestamps.
+        return _convert_time(name, value)
+    elif type(value) is not kind:
+        raise UnmodelledError(name)
+    elif isinstance(value, str):
+        require(not name.startswith("filter") or not value or is_pattern(value), name)
+    elif isinstance(value, int):
+        # The reference does not validate ranges.
+        highest = _INTEGER_MAX if name == "max_msg_size" else _DURATION_MAX
+        require(-(name in _MAY_BE_UNLIMITED) <= value <= highest, name)
+    return value
+
+
+def _convert_time(name: str, value: object) -> int:
+    try:
+        time = parse_time(str(value))
+    except ValueError as error:
+        raise UnmodelledError(name) from error
+    require(0 < time <= _DURATION_MAX, name)
+    return time

@@ -1,0 +1,117 @@
+"""The reference judge reports differences, stops where the reference has no rule, and skips what has no effect."""
+
+from __future__ import annotations
+
+import pytest
+
+from refjs.conform.generator.generate import generate
+from refjs.conform.matching import Json
+from refjs.conform.traces.builder import TraceBuilder
+from refjs.reference import ConsumerConfig, Stream
+from refjs.types.units import MILLISECOND
+from tests.search.reference import JUDGE
+
+
+def put_consumer(builder: TraceBuilder, name: str, **fields: Json) -> None:
+    """Create or update a durable pull consumer with explicit acks."""
+    config: Json = {"durable_name": name, "ack_policy": "explicit", **fields}
+    builder.ask(f"CONSUMER.CREATE.%S.{name}", {"stream_name": "%S", "config": config})
+
+
+def assert_agreement(builder: TraceBuilder) -> None:
+    """Assert that the judge compares every step and finds no difference."""
+    verdict = JUDGE.decide(builder.trace(), 0)
+    assert (verdict.failure, verdict.judged.steps) == ("", builder.steps)
+
+
+def test_a_wrong_limit_is_reported_at_the_step_that_shows_it(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The judge compares the state after every step, even if no step asks for it."""
+    monkeypatch.setattr(Stream, "enforce_stream_limits", lambda _: None)
+    builder = TraceBuilder()
+    builder.create(max_msgs=1)
+    for _ in range(3):
+        builder.publish("%.a")
+    verdict = JUDGE.decide(builder.trace(), 0)
+    assert (verdict.kind, verdict.judged.steps) == ("stream.state.messages", builder.steps[:3])
+
+
+@pytest.mark.parametrize("error", [-MILLISECOND, MILLISECOND])
+def test_a_timer_that_is_a_millisecond_off_is_reported(monkeypatch: pytest.MonkeyPatch, error: int) -> None:
+    """The judge compares the state on both sides of a timer, even after the trace has ended."""
+    monkeypatch.setattr(ConsumerConfig, "wait_after", lambda config, _: config.ack_wait + error)
+    builder = TraceBuilder()
+    builder.create()
+    builder.publish("%.a")
+    put_consumer(builder, "C", ack_wait=900 * MILLISECOND)
+    builder.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 2})
+    assert JUDGE.decide(builder.trace(), 0).kind == "deliveries"
+
+
+def test_judging_skips_reads_and_refusals_and_stops_at_a_push_consumer() -> None:
+    """Only an accepted request without a rule in the reference ends the comparison."""
+    builder = TraceBuilder()
+    builder.create()
+    builder.ask("STREAM.NAMES")
+    put_consumer(builder, "C", filter_subject="a..b")
+    builder.publish("%.a")
+    put_consumer(builder, "C", deliver_subject="p%")
+    builder.publish("%.a")
+    verdict = JUDGE.decide(builder.trace(), 0)
+    assert (verdict.failure, verdict.judged.steps) == ("", [builder.steps[0], builder.steps[3]])
+
+
+def test_traces_with_any_features_raise_no_false_alarm() -> None:
+    """The judge also accepts traces that were not generated for it."""
+    assert [each for number in range(20) if (each := JUDGE.decide(generate(0, number).trace, 0).failure)] == []
+
+
+@pytest.mark.req("STR-RET-002")
+def test_removing_a_filter_on_a_shared_work_queue_is_rejected() -> None:
+    """The reference, like the core, allows an unfiltered consumer only if it is the work queue's only consumer."""
+    builder = TraceBuilder()
+    builder.create(retention="workqueue")
+    put_consumer(builder, "C", filter_subject="%.a")
+    put_consumer(builder, "D", filter_subject="%.b")
+    put_consumer(builder, "C")
+    assert_agreement(builder)
+
+
+@pytest.mark.req("CON-PUL-020")
+def test_a_pause_ends_a_no_wait_request_that_max_ack_pending_blocks() -> None:
+    """The reference, like the core, sends status 404 to the blocked request when the pause begins."""
+    builder = TraceBuilder()
+    builder.create()
+    for _ in range(3):
+        builder.publish("%.a")
+    put_consumer(builder, "C", max_ack_pending=1)
+    builder.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 4, "no_wait": True})
+    builder.ask("CONSUMER.PAUSE.%S.C", {"pause_until": "{@60000}"})
+    assert_agreement(builder)
+
+
+@pytest.mark.req("CON-POS-014")
+def test_a_request_with_a_wrong_pin_id_moves_a_new_consumer_past_unmatched_messages() -> None:
+    """The reference, like the core, skips the excluded messages although the request ends at once."""
+    builder = TraceBuilder()
+    builder.create()
+    builder.publish("%.a")
+    builder.publish("%.b")
+    put_consumer(builder, "C", filter_subject="%.b", priority_policy="pinned_client", priority_groups=["g"])
+    builder.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 1, "group": "g", "id": "nobody"})
+    assert_agreement(builder)
+
+
+def test_a_new_stream_that_is_sealed_and_invalid_is_rejected_as_sealed() -> None:
+    """The reference, like the core, checks ``sealed`` before the other settings of a new stream."""
+    builder = TraceBuilder()
+    builder.create(sealed=True, max_age=1)
+    assert_agreement(builder)
+
+
+def test_judging_stops_at_a_fast_batch() -> None:
+    """A reply subject can turn an ordinary publish into part of a batch, which the reference does not model."""
+    builder = TraceBuilder()
+    builder.create(allow_batched=True)
+    builder.publish_fast("%.a", "", "b.10.ok.1.0")
+    verdict = JUDGE.decide(builder.trace(), 0)
+    assert (verdict.failure, verdict.judged.steps) == ("", builder.steps[:1])
