@@ -148,6 +148,7 @@ class Account:
             require(name in HEADERS or name.endswith("-X") or not name.startswith("Nats-"), name)
             require(value == value.strip(), "header syntax")
         require(is_pattern(message.headers.get("Nats-Expected-Last-Subject-Sequence-Subject", ">")), "subject syntax")
+        require(not re.search(r"\d{10}", message.headers.get("Nats-TTL", "")), "the range of a TTL")
         js = self.streams[names[0]]
         ack = js.publish(message.subject, message.payload, message.headers)
         if isinstance(ack, ApiError):
@@ -288,7 +289,11 @@ class Account:
         if verb == b"+NXT":
             require(message.inbox, "a pull request without an inbox")
             request = _Request(js, delivery.consumer, "", argument)
+            queue = js.queues[delivery.consumer]
+            # If the ack unblocks a waiting request, nats-server may queue the new request before or after the delivery.
+            is_race = bool(queue.requests) and queue.consumer.is_full()
             js.ack(delivery)  # The ack counts even if the server refuses the pull request.
+            require(not is_race, "a race between +NXT and a delivery")
             return self._pull(request)
         if verb == b"-NAK":
             js.nak(delivery, _read_delay(argument))

@@ -115,3 +115,25 @@ def test_judging_stops_at_a_fast_batch() -> None:
     builder.publish_fast("%.a", "", "b.10.ok.1.0")
     verdict = JUDGE.decide(builder.trace(), 0)
     assert (verdict.failure, verdict.judged.steps) == ("", builder.steps[:1])
+
+
+def test_judging_stops_at_a_next_ack_that_unblocks_another_request() -> None:
+    """The order of the two requests in the queue is a race, so neither order is a difference."""
+    builder = TraceBuilder()
+    builder.create()
+    for _ in range(3):
+        builder.publish("%.a")
+    put_consumer(builder, "C", max_ack_pending=2)
+    builder.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 5})
+    builder.ack("%S.C", 0, "+NXT")
+    verdict = JUDGE.decide(builder.trace(), 0)
+    assert (verdict.failure, verdict.judged.steps) == ("", builder.steps[:-1])
+
+
+def test_judging_skips_a_ttl_that_overflows() -> None:
+    """The reference does not validate ranges, so the judge only checks that the refusal changes nothing."""
+    builder = TraceBuilder()
+    builder.create(allow_msg_ttl=True)
+    builder.publish("%.a", headers={"Nats-TTL": str(1 << 64)})
+    verdict = JUDGE.decide(builder.trace(), 0)
+    assert (verdict.failure, verdict.judged.steps) == ("", builder.steps[:1])
