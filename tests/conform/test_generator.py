@@ -27,7 +27,7 @@ from refjs.jetstream.api import api_service
 from refjs.types.json_syntax import Json
 
 _NOT_FROM_CLIENTS: Final = re.compile(
-    r"JSApiMeta|StreamState|StreamInfo|SequencePair|Pending|ConsumerState|SnapshotConsumer|Lost|^$"
+    r"JSApiMeta|StreamState|StreamInfo|SequencePair|Pending|ConsumerState|ConsumerBackup|SnapshotConsumer|Lost|^$"
 )
 """The tables of system account requests, of responses and of the contents of backups."""
 _ONLY_SENT: Final = {
@@ -63,8 +63,9 @@ def _drawn(step: Step) -> set[str]:
     return {*step.headers, *(endpoint.groups() if endpoint else ()), *(f"{STEP_DOWN.go_type} {n}" for n in undecoded)}
 
 
+@pytest.mark.long
 def test_every_endpoint_field_and_header_of_the_server_is_drawn(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The server's decoder reports the fields. Rare choices are made more often, so that few traces are needed."""
+    """The server's decoder reports the fields. Rare choices are made more often, so that fewer traces are needed."""
     missing, read_into, happens = _accepted(), Struct.read_into, Draft.happens
     assert {"STREAM.PURGE", "server.StreamConfig max_age", "Nats-Expected-Stream", "Nats-Batch-Id"} <= missing
 
@@ -73,10 +74,9 @@ def test_every_endpoint_field_and_header_of_the_server_is_drawn(monkeypatch: pyt
         read_into(table, record, node, path, strict=strict)
 
     monkeypatch.setattr(Struct, "read_into", spy)
-    monkeypatch.setattr(Draft, "happens", lambda draft, odds: happens(draft, odds and max(odds, 0.4)))
-    options = {**dict.fromkeys(Option, True), Option.RESTARTS: False, Option.TIME: False, Option.LARGE: False}
-    for number in range(1500):
-        missing.difference_update(*map(_drawn, random_trace(1, number, options).steps))
+    monkeypatch.setattr(Draft, "happens", lambda draft, odds: happens(draft, odds and max(odds, 0.3)))
+    for number in range(4000):
+        missing.difference_update(*map(_drawn, random_trace(1, number).steps))
         if not missing:
             break
     assert missing == set()
