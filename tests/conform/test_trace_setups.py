@@ -118,7 +118,7 @@ def test_traces_share_only_the_restarts_that_they_ask_for(monkeypatch: pytest.Mo
         names[comparison.begin(trace.trace(), FAST)] = name
     for _ in range(5):
         comparison.turn()
-    assert batches == [["stop", "stop kill"], ["kill"], ["stop stop"], ["aes", "aes stop"], ["chacha"]]
+    assert batches == [["stop", "stop kill"], ["kill"], ["aes", "aes stop"], ["chacha"], ["stop stop"]]
 
 
 @pytest.mark.parametrize("needs_key", [False, True])
