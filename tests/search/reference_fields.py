@@ -31,6 +31,8 @@ _ZERO_MEANS_DEFAULT: Final = ("max_waiting", "priority_timeout")
 _INTEGER_MAX: Final = (1 << 31) - 1
 _DURATION_MAX: Final = 1 << 62
 _PATTERN: Final = re.compile(r"(([\w-]+|\*)\.)*([\w-]+|\*|>)", re.ASCII)
+_NULL_WORD: Final = re.compile(rb'"(retention|storage|discard|compression|persist_mode|action|\w+_policy)":null')
+"""A server refuses null for these fields, whereas it ignores null for the others."""
 
 
 class UnmodelledError(Exception):
@@ -55,6 +57,7 @@ def parse_object(payload: bytes) -> dict[str, Any]:
     except (ValueError, RecursionError) as error:
         raise UnmodelledError("invalid JSON") from error
     require(isinstance(body, dict), "JSON that is not an object")
+    require(not _NULL_WORD.search(payload), "null in place of a word")
     return {name: value for name, value in body.items() if value is not None}
 
 
