@@ -10,9 +10,12 @@ from typing import Any, Final
 import pytest
 
 from refjs.cli.main import main
+from refjs.conform.generator.draft import Option
+from refjs.conform.generator.generate import ANY_SERVER, random_trace
 from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
 from refjs.conform.hunting.scheduler import SLOWEST, Comparison
+from refjs.conform.hunting.symptoms import features
 from refjs.conform.traces import trace
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.compare import Mismatch
@@ -138,3 +141,11 @@ def test_a_saved_restart_needs_a_command(tmp_path: Path, capsys: pytest.CaptureF
     saved.write_text(trace.encode(builder.trace()))
     assert _run(saved) == 2
     assert "--restarts" in capsys.readouterr().err
+
+
+def test_random_traces_combine_streams_and_consumers() -> None:
+    """The traces of ``--random`` have lists, account info, limits and purges alongside consumers."""
+    fixed = {**ANY_SERVER, Option.JETSTREAM: True}
+    seen = features([step for number in range(300) for step in random_trace(1, number, fixed).steps])
+    assert {"CONSUMER.NAMES", "CONSUMER.LIST", "INFO", "STREAM.UPDATE", "DIRECT.GET", "STREAM.PURGE filter"} <= seen
+    assert {"STREAM.CREATE max_age", "STREAM.CREATE max_bytes", "publish Nats-Rollup", "ack -NAK"} <= seen

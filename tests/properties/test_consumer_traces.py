@@ -8,10 +8,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from refjs.conform.generator.generate import CONSUMERS, WITH_RESTARTS, random_trace
 from refjs.conform.traces import trace
 from refjs.conform.traces.consumer_traces import consumer_trace
 from refjs.conform.traces.run import play_here
-from refjs.conform.traces.trace import Request
+from refjs.conform.traces.trace import Request, Restart
 
 
 @settings(max_examples=60)
@@ -21,6 +22,16 @@ def test_random_traces_of_consumers(seed: int, number: int) -> None:
     """A trace is the same for the same numbers, survives being written down, and does the same each time."""
     written = consumer_trace(seed, number)
     assert written == consumer_trace(seed, number)
+    assert play_here(written) == play_here(trace.decode(trace.encode(written)))
+
+
+@settings(max_examples=40)
+@given(seed=st.integers(0, 1 << 32), number=st.integers(0, 1000))
+def test_random_traces_with_restarts(seed: int, number: int) -> None:
+    """A trace restarts the server once or twice, and gets the same replies after it is saved and read back."""
+    written = random_trace(seed, number, {**CONSUMERS, **WITH_RESTARTS})
+    assert written == random_trace(seed, number, {**CONSUMERS, **WITH_RESTARTS})
+    assert sum(isinstance(step, Restart) for step in written.steps) in {1, 2}
     assert play_here(written) == play_here(trace.decode(trace.encode(written)))
 
 

@@ -47,6 +47,7 @@ OPERATIONS: Final = (
     Operation(streams.get_message, Option.JETSTREAM, 3, 0.4, reads=True),
     Operation(streams.get_directly, Option.JETSTREAM, 5, 0.25, "allow_direct", reads=True),
     Operation(streams.list_streams, Option.JETSTREAM, 1, 0.1, reads=True),
+    Operation(streams.get_account_info, Option.JETSTREAM, 1, 0.1, reads=True),
     Operation(streams.get_account_info, Option.ACCOUNTS, 2, 0.8, reads=True),
     Operation(streams.ask_cluster, Option.BOUNDARIES, 1, 0.1, reads=True),
     Operation(streams.back_up_and_restore, Option.BACKUP, 2, 1),
