@@ -24,7 +24,7 @@ _BLOCKS: Final = (
     *("", " 503", " 100 Idle Heartbeat\r\nA: 1", "\r\nA", "\r\nA:1\r\nA: 2", "\r\n: 1"),
     *("\r\nNats-Msg-Id:1", "\r\nNats-Msg-Id: 1\r\nNats-Msg-Id: 2", "\r\nA: 1\nNats-Msg-Id: 1"),
 )
-"""What follows the version in an unusual header block."""
+"""Unusual header blocks, each without its leading ``NATS/1.0``."""
 _MAX_PAYLOAD: Final = 1 << 20
 
 

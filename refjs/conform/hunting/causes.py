@@ -20,6 +20,7 @@ _CREATES: Final = ("STREAM.CREATE", "STREAM.UPDATE", "CONSUMER.CREATE", "CONSUME
 _VARIANTS: Final = 10
 """The number of differences with one symptom after which a search spends no more time on that symptom."""
 _KNOWN_VARIANTS: Final = 3
+"""The same limit for differences that match a known bug of nats-server."""
 
 
 @final

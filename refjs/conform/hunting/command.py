@@ -41,8 +41,8 @@ random traces for most of the time, and generated cases for the rest.
 It uses only uniquely named streams, and deletes them afterwards.
 
 exit codes:
-  0  the server behaves like refjs, apart from what the baseline excuses and
-     from the known bugs that traces show in nats-server
+  0  the server behaves like refjs, or every deviation is excused by the
+     baseline or is a known nats-server bug that a trace found
   1  the server deviates
   2  usage error
   3  the server is unreachable or is not a NATS server

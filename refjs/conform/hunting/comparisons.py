@@ -77,7 +77,7 @@ _SHARING: Final = 100
 _WAITING: Final = 2 * _SHARING
 """The maximum number of traces that wait for a batch with the same restarts."""
 _OVERTAKEN: Final = 6
-"""One batch in this many starts with the trace that has waited longest."""
+"""The interval, in batches, at which the trace that has waited longest goes first."""
 _TRIES: Final = 3
 """The maximum number of attempts for a trace whose result is inconclusive because the machine is busy."""
 

@@ -38,7 +38,7 @@ class Dropped(Enum):
     GONE = "did not appear again at a slower speed"
     CHANGED = "appeared in another form at a slower speed"
     UNSTABLE = "stopped appearing while the trace was shrunk"
-    UNSHRUNK = "resembled a known bug, because there was no time to shrink the trace"
+    UNSHRUNK = "resembled a known bug but could not be shrunk in time"
 
 
 class _Difference(NamedTuple):
