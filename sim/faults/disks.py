@@ -14,10 +14,7 @@ from sim.world.disk import Fate
 from sim.world.disk_corruption import FileClass, bring_back, cut_short, flip_bits, flip_last_bits, remember
 
 _STALE: Final = "an old piece came back"
-_FLIPPED: Final = "bits flipped"
-_TRUNCATED: Final = "files truncated"
-_MISDIRECTED: Final = "writes go astray"
-CORRUPTIONS: Final = (_STALE, _FLIPPED, _TRUNCATED, _MISDIRECTED)
+CORRUPTIONS: Final = (_STALE, "bits flipped", "files truncated", "writes go astray")
 """The phrases by which the ``detail`` of a history record identifies a fault that corrupts files."""
 _FILES: Final = {
     FileClass.LOGS: "log files",
@@ -134,7 +131,7 @@ class BitFlips(FaultBase, tag="bit_flips", frozen=True):
         for host in hosts:
             context.kill(host, self)
             names = (flip_last_bits if self.last else flip_bits)(host.files, context.rng, self.files, self.bits)
-            context.record_injected([host], f"{_FLIPPED} in {len(names)} files")
+            context.record_injected([host], f"bits flipped in {len(names)} files")
         return partial(context.bring_back, hosts, self)
 
 
@@ -157,7 +154,7 @@ class Truncation(FaultBase, tag="truncation", frozen=True):
         for host in hosts:
             context.kill(host, self)
             names = cut_short(host.files, context.rng, self.files, self.bytes_max)
-            context.record_injected([host], f"{len(names)} {_TRUNCATED}")
+            context.record_injected([host], f"{len(names)} files truncated")
         return partial(context.bring_back, hosts, self)
 
 
@@ -209,7 +206,7 @@ class MisdirectedWrites(FaultBase, tag="misdirected_writes", frozen=True):
 
     def inject(self, context: FaultContext) -> Heal:
         hosts = context.running([self.target])
-        context.record_injected(hosts, _MISDIRECTED)
+        context.record_injected(hosts, "writes go astray")
         for host in hosts:
             host.disk.misdirect_appends(self.count)
 
@@ -217,7 +214,7 @@ class MisdirectedWrites(FaultBase, tag="misdirected_writes", frozen=True):
             for host in hosts:
                 host.disk.misdirect_appends(0)
                 context.cut_power(host, Fate.LOST, self)
-            context.record_healed(hosts, _MISDIRECTED)
+            context.record_healed(hosts, "writes go astray")
             context.bring_back(hosts, self)
 
         return heal
