@@ -331,12 +331,12 @@ def _fewer_steps(best: Run, quiet_ms: int) -> Steps:
     for index, action in enumerate(best.plan.clients or ()):
         if not isinstance(action, Play):
             continue
-        from sim.clients.script_steps import numbers_of, only_script  # noqa: PLC0415 - the scripts are slow to load
+        from sim.clients.script_steps import only_script, with_all_steps  # noqa: PLC0415 - the scripts are slow to load
 
         script = only_script(action)
         if script is None:
             continue
-        play = replace(action, steps=tuple(numbers_of(script, action)))
+        play = with_all_steps(script, action)
         chunk = (len(play.steps) + 1) // 2
         while chunk:
             for number in play.restart_before if chunk == 1 else ():

@@ -13,6 +13,7 @@ from sim.clients.session import Dialer, Session
 from sim.histories.history import History
 from sim.histories.records import Mark, Marked, Reanswered
 from sim.world.scheduler import Scheduler
+from sim.world.settings import ScriptSettings
 from sim.world.world import EPOCH_NS
 
 API_TIMEOUT_NS: Final[Nanos] = 5 * SECOND
@@ -30,6 +31,23 @@ class Operator(Protocol):
     @property
     def has_initial_members(self) -> bool:
         """Whether the cluster still consists of its original servers."""
+
+    @property
+    def has_exact_clocks(self) -> bool:
+        """Whether the servers' clocks started at the time of the clients' clock."""
+
+    @property
+    def serves_only_scripts(self) -> bool:
+        """Whether every client plays scripts, so that a script may replace the accounts."""
+
+    def set_up(self, settings: ScriptSettings | None) -> None:
+        """Give every server the settings of a script at its next start. None restores the plan's settings."""
+
+    def stream_leaders(self) -> list[str]:
+        """Return the servers that lead a stream."""
+
+    def compare_replicas(self) -> None:
+        """Compare the replicas of each stream with each other and with their disks, and record any difference."""
 
     def operate(self, server: str, *, up: bool) -> None:
         """Kill a server's process, or start the process if ``up`` is true."""

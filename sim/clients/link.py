@@ -44,14 +44,20 @@ class SimulatedLink(Link):
     """One client's connections to simulated servers. The simulation keeps running while a call blocks.
 
     ``names`` maps the server names used in a cluster conformance test to simulated servers. A conformance test that
-    names no servers connects to the server at index ``number``.
+    names no servers connects to the server at index ``number``. With ``spreads``, each further connection goes to the
+    next server.
     """
 
-    def __init__(self, app: Application, client: str, names: dict[str, str], number: int) -> None:
+    def __init__(
+        self, app: Application, client: str, names: dict[str, str], number: int, *, spreads: bool = False
+    ) -> None:
         self._app = app
         self._client = client
         self._names = names
         self._server = app.servers[number % len(app.servers)]
+        self._number = number
+        self._homes: dict[str, int] | None = {} if spreads else None
+        """The order in which the connections were first opened."""
         self._lines: dict[str, Line] = {}
         self._ended: list[str] = []
         self._arrived: list[Arrival] = []
@@ -81,6 +87,14 @@ class SimulatedLink(Link):
                 operator.operate(server, up=up)
         self._pause(takes)
 
+    def restart_one(self, server: str, takes: Nanos) -> None:
+        """Kill a server, restart it after half of ``takes`` nanoseconds, and wait for the other half."""
+        operator = self._app.operator
+        assert operator is not None, "restarting a server requires an operator"
+        for up in (False, True):
+            operator.operate(server, up=up)
+            self._pause(takes // 2)
+
     def close_all(self) -> None:
         """Close all connections, and restart any servers that the conformance test stopped."""
         for conn in list(self._lines):
@@ -99,6 +113,9 @@ class SimulatedLink(Link):
             raise RunOverError
 
     def open(self, conn: str, server: str = "") -> None:
+        if self._homes is not None:
+            number = self._number + self._homes.setdefault(conn, len(self._homes))
+            server = self._app.servers[number % len(self._app.servers)]
         self._lines[conn] = self._app.dialer.dial(_Call(self._client, conn, self._arrived), self._named(server))
 
     def send(self, conn: str, data: bytes) -> None:

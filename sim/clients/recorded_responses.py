@@ -45,7 +45,7 @@ def write_archive(scripts: Iterable[tuple[Script, Observations]]) -> None:
 def _file_of(name: str) -> str:
     """Return the file that holds a script's responses. Similar scripts share a file, so that they compress well."""
     first, second, *rest = name.split("/")
-    return f"{first}-{second}-{int(rest[0]) // _RANDOM_PER_FILE}" if first == "random" else f"{first}-{second}"
+    return f"random-{second}-{int(rest[0]) // _RANDOM_PER_FILE}" if first == "recorded" else f"{first}-{second}"
 
 
 @lru_cache(maxsize=4)

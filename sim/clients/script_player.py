@@ -2,7 +2,7 @@
 
 The expected responses come from a reference server, which is a single in-memory refjs server with no replication, disk
 latency or restarts. The reference server's responses are in turn compared with recorded responses that were verified
-against nats-server. Recorded responses exist for the generated test cases and the first few random traces (see
+against nats-server. Recorded responses exist for the generated test cases and the stored random traces (see
 ``refjs.conform.families.recorded`` and ``sim.clients.recorded_responses``).
 """
 
@@ -13,6 +13,7 @@ from collections.abc import Sequence
 from hashlib import sha256
 from typing import Final, NamedTuple, final
 
+import msgspec
 from msgspec.structs import replace
 
 from refjs.conform.families.recorded import anywhere, digest_of, key_of, recorded
@@ -20,41 +21,55 @@ from refjs.conform.hunting.scripts import Need, need_of
 from refjs.conform.link import TargetError
 from refjs.conform.traces.compare import ANY_TIME, Observations, compare, observe
 from refjs.conform.traces.play import play
-from refjs.conform.traces.run import steady, try_here
-from refjs.conform.traces.trace import Restart, Trace, has_restarts
+from refjs.conform.traces.run import PREFIX, record_here, try_here
+from refjs.conform.traces.setup import bounds_of, security_of
+from refjs.conform.traces.trace import Restart, Step, Trace, configures, has_restarts
 from refjs.types.rng import Rng
 from refjs.types.units import MILLISECOND
 from sim.clients.application import Application
+from sim.clients.cluster_scripts import as_on_one_server, comparable_steps, portable
 from sim.clients.link import SimulatedLink
-from sim.clients.missing_streams import as_on_one_server
 from sim.clients.recorded_responses import responses_to
 from sim.clients.requester import RunOverError
-from sim.clients.script_steps import WrongResponse, comparable, excerpt, numbers_of, only_script, wrong_response
+from sim.clients.script_differences import expiry_shifted_from, first_difference, unsteady_from
+from sim.clients.script_steps import WrongResponse, comparable, excerpt, numbers_of, wrong_response
 from sim.clients.scripts import (
+    ADDED,
+    STEP_DOWN,
     Script,
     configured,
     has_a_mirror,
     has_consumers,
     has_short_waits,
-    named,
+    has_timers,
     rests,
     safe_restart_points,
-    suits_a_cluster,
+    scripts_of,
+    step_downs,
     up_to,
     with_pauses,
 )
 from sim.histories.records import VectorPlayed
-from sim.plans.actions import Ending, Play
+from sim.plans.actions import SCRIPT_PREFIX, Ending, Play
 from sim.plans.plan import BadPlanError
+from sim.world.settings import ScriptSettings
 from sim.world.world import EPOCH_NS
 
 _TOLERANCE_MS: Final = 30
+_TOLERANCE_OF_EXACT_CLUSTERS_MS: Final = 120
 _TOLERANCE_OF_CLUSTERS_MS: Final = 250
 """The timing tolerance for clusters, whose server clocks can be off by up to 100 ms."""
 _RECOVERY_MS: Final = 3_000
 """The time allowed for a cluster to elect leaders after a restart, or to update mirrors and sources."""
+_TRANSFER_MS: Final = 60
+"""The time allowed for the leaders of all streams to step down."""
+_FAILOVER_MS: Final = 400
+"""The time allowed for replacing a killed leader, whose peers see its routes close, and for restarting it."""
+_SPARE_MS: Final = 1_000
+"""The time for a script to connect and to clean up."""
 _SURVIVING: Final = 3
 """The minimum number of replicas that a stream needs to survive the loss of one replica."""
+_OF_LEADERS: Final = (Ending.KILL_LEADER, Ending.STEP_DOWN)
 _UNREACHABLE: Final = "servers"
 _PREFIXES: Final = 1_000_000
 _REFERENCE: Final = "as on a single server without faults"
@@ -67,7 +82,25 @@ class _Pair(NamedTuple):
     baseline: Trace
     faulted: Trace
     restarts: Sequence[int] = ()
-    """The indexes of the steps before which the simulated servers restart."""
+    """The indexes of the steps before which the simulator adds a fault."""
+
+
+def expected_duration(action: Play, *, is_standalone: bool) -> int:
+    """Return the time in ms that ``action`` needs for its scripts if no additional request times out."""
+    traces = [script.trace for pattern in action.scripts for script in scripts_of(action, pattern)]
+    pauses = sum(
+        action.restarts + len(action.restart_before) + sum(isinstance(each, Restart) for each in trace.steps)
+        for trace in traces
+    )
+    return sum(_duration_of(trace) + _SPARE_MS for trace in traces) + (0 if is_standalone else pauses * _RECOVERY_MS)
+
+
+def _duration_of(trace: Trace) -> int:
+    """Return how long a trace lasts on the reference server, including the waits for requests without a response."""
+    try:
+        return max(trace.end, record_here(trace, PREFIX).ended)
+    except TargetError:
+        return trace.end
 
 
 @final
@@ -75,43 +108,70 @@ class ScriptPlayer:
     """A client that plays conformance scripts one at a time."""
 
     def __init__(self, app: Application, action: Play, number: int) -> None:
+        assert app.operator is not None, "scripts are played only on simulated servers"
         self._app = app
+        self._operator = app.operator
         self._action = action
         self._number = number
         self._began = 0
         """The simulated time at which the current script sent its first step."""
-        self._is_standalone = app.operator is not None and app.operator.is_standalone
+        self._is_standalone = app.operator.is_standalone
+        self._recovery_ms = 0 if self._is_standalone else _RECOVERY_MS
+        self._tolerance = (
+            _TOLERANCE_OF_EXACT_CLUSTERS_MS if app.operator.has_exact_clocks else _TOLERANCE_OF_CLUSTERS_MS
+        )
+        self._tolerance = _TOLERANCE_MS if self._is_standalone else self._tolerance
+        self._is_set_up = False
+        """Whether the servers run with the set-up of a script."""
 
     def start(self) -> None:
-        """Play every script that applies to this deployment, and record each result."""
+        """Play the steps of every script that apply to this deployment, and record each result."""
         action = self._action
-        if (action.steps or action.restart_before) and only_script(action) is None:
-            raise BadPlanError(f"`play` at {action.at_ms} ms must name one script if it has steps or restart_before")
         for pattern in action.scripts:
-            for script in named(pattern):
-                try:
-                    if self._is_standalone or suits_a_cluster(script.trace):
-                        self._play(script)
-                except RunOverError:
-                    return
+            scripts = scripts_of(action, pattern)
+            if (action.steps or action.restart_before) and len(scripts) * len(action.scripts) > 1:
+                raise BadPlanError(
+                    f"`play` at {action.at_ms} ms must name one script if it has steps or restart_before"
+                )
+            try:
+                for script in scripts:
+                    self._play(script)
+            except RunOverError:
+                return
+
+    def _playable(self, script: Script, numbers: Sequence[int]) -> Sequence[int]:
+        """Return those of a script's steps whose responses can be compared on this deployment."""
+        steps = excerpt(script.trace, numbers).steps
+        if not self._operator.serves_only_scripts:
+            steps = steps[: next((position for position, step in enumerate(steps) if configures(step)), len(steps))]
+        if self._is_standalone:
+            return numbers[: len(steps)]
+        trace = replace(script.trace, steps=steps)
+        return [numbers[n] for n in comparable_steps(trace, has_exact_clocks=self._operator.has_exact_clocks)]
 
     def _play(self, script: Script) -> None:
-        world, numbers = self._app.world, numbers_of(script, self._action)
-        since, (baseline, faulted, positions) = world.now, self._pair(script.trace, numbers)
-        restarts = has_restarts(faulted)
-        longer = replace(faulted, end=faulted.end + (0 if self._is_standalone else _TOLERANCE_OF_CLUSTERS_MS))
-        actual = anywhere(self._heard(longer), restarts=restarts)
-        known = recorded().get(key_of(baseline)) if restarts == has_restarts(baseline) else None
-        wrong: WrongResponse | None = None
+        world, wanted = self._app.world, numbers_of(script, self._action)
+        numbers = self._playable(script, wanted)
+        if not numbers:
+            return
+        since, pair = world.now, self._pair(script, numbers)
+        baseline, faulted, positions = pair
+        restarts = bool(positions) or has_restarts(faulted)
+        actual = anywhere(self._heard(pair), restarts=restarts)
+        known = None if positions else recorded().get(key_of(baseline))
+        wrong, count = None, len(numbers)
         if not self._is_standalone or known != digest_of(actual):  # skip the reference server on a match
             expected = anywhere(try_here(baseline), restarts=restarts)
             if not self._is_standalone:
-                actual = as_on_one_server(baseline, expected, up_to(faulted.end, actual, expected))
-            wrong = self._difference(script, baseline, expected, actual, known)
-        if wrong is None and len(numbers) < len(script.trace.steps):
-            wrong = _unlike_recording(script, numbers)
+                actual = as_on_one_server(
+                    baseline, expected, up_to(faulted.end, actual, expected), self._action.replicas
+                )
+            wrong, count = self._difference(script, pair, expected, actual, known)
+        if wrong is None and self._action.steps and len(wanted) < len(script.trace.steps):
+            wrong = _unlike_recording(script, wanted)
         said = sha256(json.dumps(actual).encode()).hexdigest()[:16]
-        record = VectorPlayed(world.now, self._action.client, script.name, since, said)
+        skipped = tuple(sorted({*wanted} - {*numbers[:count]}))
+        record = VectorPlayed(world.now, self._action.client, script.name, since, said, skipped=skipped)
         if wrong is not None:
             record = replace(
                 record,
@@ -125,71 +185,114 @@ class ScriptPlayer:
         self._app.history.add(record)
 
     def _difference(
-        self, script: Script, baseline: Trace, expected: Observations, actual: Observations, known: str | None
-    ) -> WrongResponse | None:
+        self, script: Script, pair: _Pair, expected: Observations, actual: Observations, known: str | None
+    ) -> tuple[WrongResponse | None, int]:
         """Describe how the simulated responses differ from the reference server's or from the recorded responses.
 
-        ``known`` is the hash of the recorded responses. Return None if the responses match.
+        ``known`` is the hash of the recorded responses. The description is None if the responses match. The second
+        result is the number of steps that were compared.
         """
-        mismatch = compare(expected, actual, _TOLERANCE_MS if self._is_standalone else _TOLERANCE_OF_CLUSTERS_MS)
-        if mismatch is None:
-            return None if known in (None, digest_of(actual)) else _against_recording(script, actual)
-        if has_short_waits(baseline) and not steady(baseline):
-            return None  # the script's timeouts are too short to tolerate simulated network and disk delays
-        if known is None and mismatch.lane.startswith("direct") and has_a_mirror(baseline):
-            return None
+        baseline = pair.baseline
+        count = len(baseline.steps)
         for lane, responses in ((_UNREACHABLE, actual), ("refjs", expected)):
             if lane in responses:
-                return WrongResponse("the connection", "a server that works", str(responses[lane][0]), "")
-        return wrong_response(script.trace, mismatch, actual, _REFERENCE)
+                return WrongResponse("the connection", "a server that works", str(responses[lane][0]), ""), count
+        found = first_difference(baseline, expected, actual, self._tolerance)
+        if found is None:
+            return None if known in (None, digest_of(actual)) else _against_recording(script, actual), count
+        restarts = bool(pair.restarts) or has_restarts(baseline)
+        until = unsteady_from(baseline, expected, restarts=restarts, has_exact_clocks=self._operator.has_exact_clocks)
+        if pair.restarts and not (script.is_recorded and self._is_standalone):
+            until = min(until, expiry_shifted_from(baseline, pair.faulted))
+        if known is None and found.mismatch.lane.startswith("direct") and has_a_mirror(baseline):
+            until = found.at
+        if until <= found.at:
+            return None, sum(step.at < until for step in baseline.steps)
+        return wrong_response(script.trace, found.mismatch, actual, _REFERENCE), count
 
-    def _pair(self, whole: Trace, numbers: Sequence[int]) -> _Pair:
+    def _pair(self, script: Script, numbers: Sequence[int]) -> _Pair:
         """Return two versions of a script's steps, one for the reference server and one for the simulated servers.
 
         Pauses that let the cluster recover are inserted only into scripts that do not depend on timing.
         """
-        action, need = self._action, Need.TIME if has_short_waits(whole) else need_of(whole)
-        trace = excerpt(whole, numbers)
-        if not self._is_standalone and need is Need.NOTHING:
-            trace = with_pauses(trace, rests(trace), _RECOVERY_MS, restarts=False)
+        action, trace, whole = self._action, excerpt(script.trace, numbers), script.trace
+        has_pauses = script.is_recorded and need_of(whole) is Need.NOTHING and not has_short_waits(whole)
+        is_timed = not has_pauses if script.is_recorded else has_timers(whole)
+        if not self._is_standalone:
+            trace = portable(self._with_recovery(trace), action.replicas)
+            trace = with_pauses(trace, rests(trace), _RECOVERY_MS) if has_pauses else trace
         pair = _Pair(trace, trace)
-        may_restart = need is Need.NOTHING or (need is Need.TIME and self._is_standalone)
-        if may_restart and (action.restarts or action.restart_before):
-            pair = self._interrupted(configured(trace, {"storage": "file"}), numbers)
+        keeps_memory = action.ending in _OF_LEADERS and action.replicas >= _SURVIVING
+        is_possible = keeps_memory or (action.ending is not Ending.STEP_DOWN and (self._is_standalone or not is_timed))
+        if is_possible and (action.restarts or action.restart_before):
+            pair = self._interrupted(trace if keeps_memory else configured(trace, {"storage": "file"}), numbers)
         if action.replicas == 1:
             return pair
         return pair._replace(faulted=configured(pair.faulted, {"num_replicas": action.replicas}))
+
+    def _with_recovery(self, trace: Trace) -> Trace:
+        """Return a trace whose own restarts last until the cluster has elected its leaders."""
+        positions = [position + 1 for position, step in enumerate(trace.steps[:-1]) if isinstance(step, Restart)]
+        trace = with_pauses(trace, positions, _RECOVERY_MS)
+        steps = [
+            replace(step, takes=step.takes + _RECOVERY_MS) if isinstance(step, Restart) else step
+            for step in trace.steps
+        ]
+        return Trace(steps=steps, end=trace.end + _RECOVERY_MS * isinstance(steps[-1], Restart))
 
     def _interrupted(self, trace: Trace, numbers: Sequence[int]) -> _Pair:
         quiet, rng = safe_restart_points(trace, try_here(trace)), Rng(self._app.world.now)
         positions = [quiet.pop(rng.below(len(quiet))) for _ in range(min(self._action.restarts, len(quiet)))]
         positions += [position for position in quiet if numbers[position] in self._action.restart_before]
-        takes = 0 if self._is_standalone else _RECOVERY_MS
-        baseline, faulted = (with_pauses(trace, positions, takes, restarts=restarts) for restarts in (False, True))
-        return _Pair(baseline, faulted, positions)
+        steps_down = self._action.ending is Ending.STEP_DOWN
+        fails_over = self._action.ending is Ending.KILL_LEADER and self._action.replicas >= _SURVIVING
+        takes = _TRANSFER_MS if steps_down else _FAILOVER_MS if fails_over else self._recovery_ms
+
+        def fault(position: int) -> Sequence[Step]:
+            if steps_down:
+                return step_downs(trace, position)
+            return [Restart(at=trace.steps[position].at, takes=takes, kill=True, client=ADDED)]
+
+        return _Pair(with_pauses(trace, positions, takes), with_pauses(trace, positions, takes, fault), positions)
 
     def _unplugged(self, trace: Trace) -> Sequence[str]:
         """Return the servers that should lose power when the script restarts the servers.
 
-        If the script uses consumers, a standalone server is restarted without a power failure. A standalone server does
-        not guarantee that consumer delivery state survives a power failure.
+        If the script uses consumers or asynchronous persistence, a standalone server is restarted without a power
+        failure. A standalone server does not guarantee that their state survives a power failure.
         """
         servers = self._app.servers
         if self._action.ending is Ending.POWER:
-            return () if self._is_standalone and has_consumers(trace) else servers
+            is_lax = has_consumers(trace) or b'"async"' in msgspec.json.encode(trace)
+            return () if self._is_standalone and is_lax else servers
         if self._action.ending is Ending.LOST_DISK and self._action.replicas >= _SURVIVING:
             return [servers[Rng(self._app.world.now).below(len(servers))]]
         return ()
 
-    def _heard(self, trace: Trace) -> Observations:
+    def _heard(self, pair: _Pair) -> Observations:
         """Play a trace against the simulated servers and return their responses."""
-        link = SimulatedLink(self._app, self._action.client, {}, self._number)
-        prefix = f"xsmq{link.now() // MILLISECOND % _PREFIXES:06d}"  # as long as on the reference server
-        wipe = self._action.ending is Ending.LOST_DISK
+        link = SimulatedLink(self._app, self._action.client, {}, self._number, spreads=True)
+        if self._is_set_up:
+            self._operator.set_up(None)
+            self._is_set_up = False
+            link.restart_all(self._recovery_ms * MILLISECOND)
+        trace = replace(pair.faulted, end=pair.faulted.end + (0 if self._is_standalone else _TOLERANCE_OF_CLUSTERS_MS))
+        prefix = f"{SCRIPT_PREFIX}{link.now() // MILLISECOND % _PREFIXES:06d}"  # as long as on the reference server
+        are_added = iter([step.client == ADDED for step in trace.steps if isinstance(step, Restart)])
 
         def restart(step: Restart) -> None:
-            link.restart_all(step.takes * MILLISECOND, self._unplugged(trace), wipe=wipe)
+            if step.setup is not None:
+                self._operator.set_up(ScriptSettings(security_of(step.setup), bounds_of(step.setup)))
+                self._is_set_up = True
+            if next(are_added) and self._action.ending is Ending.KILL_LEADER:
+                victims = self._operator.stream_leaders() or self._app.servers
+                link.restart_one(victims[Rng(link.now()).below(len(victims))], step.takes * MILLISECOND)
+            else:
+                wipe = self._action.ending is Ending.LOST_DISK
+                link.restart_all(step.takes * MILLISECOND, self._unplugged(trace), wipe=wipe)
 
+        if len(self._action.scripts) == 1:  # The script deletes its streams before the final audit.
+            self._app.world.after(trace.end * MILLISECOND, self._operator.compare_replicas)
         try:
             (recording,) = play(link, [trace], [prefix], EPOCH_NS, restart)
         except TargetError as error:
@@ -197,7 +300,7 @@ class ScriptPlayer:
         finally:
             link.close_all()
         self._began = recording.began - EPOCH_NS
-        return observe(recording)
+        return {lane: heard for lane, heard in observe(recording).items() if not lane.startswith(STEP_DOWN)}
 
 
 def _against_recording(script: Script, actual: Observations) -> WrongResponse:

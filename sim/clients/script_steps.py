@@ -12,12 +12,13 @@ from typing import Final, NamedTuple
 
 import msgspec
 
+from refjs.conform.link import TargetError
 from refjs.conform.matching import Json
 from refjs.conform.reports.steps import transfer_in_words
 from refjs.conform.traces.compare import Mismatch, Observations, body_of
 from refjs.conform.traces.trace import MARK, Ack, Confirm, Request, Restart, Step, Subscribe, Trace, Unsubscribe
 from refjs.subject.grammar import matches
-from sim.clients.scripts import Script, named
+from sim.clients.scripts import Script, arrival_of, is_random, scripts_of
 from sim.plans.actions import Play
 from sim.plans.plan import BadPlanError
 from sim.wording import clipped, counted
@@ -41,20 +42,41 @@ class WrongResponse(NamedTuple):
 
 
 def numbers_of(script: Script, action: Play) -> Sequence[int]:
-    """Return the numbers of the steps that ``action`` plays. Raise ``BadPlanError`` if it names a missing step."""
+    """Return the numbers of the steps that ``action`` plays. Raise ``BadPlanError`` if it names a missing step.
+
+    A random trace may have been longer when the plan was saved, so its missing steps are ignored.
+    """
     count = len(script.trace.steps)
     last = max((*action.steps, *action.restart_before), default=0)
-    if last > count:
+    if last > count and (script.name in action.traces or not is_random(script.name)):
         raise BadPlanError(
             f"`play` at {action.at_ms} ms names step {last}, but {script.name} has {counted(count, 'step')}"
         )
-    return sorted(set(action.steps)) or range(1, count + 1)
+    return [number for number in range(1, count + 1) if number in action.steps or not action.steps]
 
 
 def only_script(action: Play) -> Script | None:
-    """Return the script that ``action`` plays, or None if it plays several."""
-    scripts = named(action.scripts[0]) if len(action.scripts) == 1 else []
+    """Return the script that ``action`` plays, or None if it plays several or refjs fails while drawing it."""
+    try:
+        scripts = scripts_of(action, action.scripts[0]) if len(action.scripts) == 1 else []
+    except TargetError:
+        return None
     return scripts[0] if len(scripts) == 1 else None
+
+
+def with_all_steps(script: Script, action: Play) -> Play:
+    """Return an action that lists the steps that it plays of its only script.
+
+    Step numbers refer to one version of a random trace, so the action also gets a copy of such a trace.
+    """
+    is_copied = is_random(script.name) or script.name in action.traces
+    traces = {script.name: plain_trace(script.trace)} if is_copied else {}
+    return msgspec.structs.replace(action, steps=tuple(numbers_of(script, action)), traces=traces)
+
+
+def plain_trace(trace: Trace) -> dict[str, object]:
+    """Return a trace in the form that it has in a ``play`` action."""
+    return msgspec.json.decode(msgspec.json.encode(trace), type=dict[str, object])
 
 
 def excerpt(trace: Trace, numbers: Sequence[int]) -> Trace:
@@ -90,12 +112,7 @@ def _changes_nothing(step: Step, recorded: Observations) -> bool:
 
 def _before(end: int, messages: Sequence[Json]) -> list[Json]:
     """Return the messages that are known to have arrived before the time ``end``. A heartbeat has no time."""
-    return [each for each in messages if (at := _arrival(each)) is not None and at < end]
-
-
-def _arrival(message: Json) -> int | None:
-    found = _TIME.fullmatch(str(message.get("at"))) if isinstance(message, dict) else None
-    return None if found is None else int(found[1])
+    return [each for each in messages if (at := arrival_of(each)) is not None and at < end]
 
 
 def _lane(step: Step) -> str:
@@ -119,7 +136,7 @@ def wrong_response(trace: Trace, mismatch: Mismatch, heard: Observations, source
         f"{expected} {source}",
         actual,
         step_in_words(step),
-        _arrival(messages[index]) if index < len(messages) else None,
+        arrival_of(messages[index]) if index < len(messages) else None,
     )
 
 

@@ -4,30 +4,61 @@ from __future__ import annotations
 
 import re
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from fnmatch import translate
 from functools import cache
+from pathlib import Path
 from typing import Final, NamedTuple
+from zipfile import ZipFile
 
 import msgspec
 from msgspec.structs import replace
 
 from refjs.conform.families import cases
+from refjs.conform.generator.generate import CONSUMERS, STREAMS, generate
 from refjs.conform.matching import Json
-from refjs.conform.traces.builder import Case
+from refjs.conform.traces.builder import Case, depends_on_time
 from refjs.conform.traces.compare import Observations, without_times
-from refjs.conform.traces.consumer_traces import consumer_trace
 from refjs.conform.traces.moments import moved
-from refjs.conform.traces.stream_traces import stream_trace
-from refjs.conform.traces.trace import REST, Request, Restart, Step, Trace, has_restarts
-from sim.plans.actions import RECORDED_TRACES
+from refjs.conform.traces.trace import (
+    REST,
+    Connect,
+    Request,
+    Restart,
+    Send,
+    Step,
+    Trace,
+    TraceError,
+    Unsubscribe,
+    decode,
+    has_restarts,
+)
+from sim.plans.actions import RECORDED_TRACES, Play
 from sim.plans.plan import BadPlanError
 
-_RANDOM: Final = re.compile(r"random/(streams|consumers)/(\d{1,18})")
+ADDED: Final = "simulator"
+"""The client of a restart that the simulator has added to a script."""
+STEP_DOWN: Final = "step down"
+"""The prefix of the lanes of the step-down requests that the simulator adds to a script."""
+
+_RANDOM: Final = re.compile(r"random/(?:(streams|consumers)/)?(\d{1,18})")
+_PRESETS: Final[Mapping[str | None, Mapping[str, bool]]] = {None: {}, "streams": STREAMS, "consumers": CONSUMERS}
+_RECORDED: Final = re.compile(r"recorded/(streams|consumers)/(\d{1,18})")
+_ARCHIVE: Final = Path(__file__).with_name("recorded_traces.zip")
+"""Random traces that are stored, because recorded responses and the seed corpus need steps that never change."""
+_TIME: Final = re.compile(r"@(-?\d+)")
+_TIMER: Final = re.compile(
+    rb'"(ack_wait|backoff|idle_heartbeat|priority_timeout|expires|inactive_threshold|subject_delete_marker_ttl)":'
+    rb'\[?[1-9]\d{0,9}\D|-NAK (\{\\"delay\\": ?\d{1,10}\}|\d{1,4}ms)|TTL":"\+?\ds?"|@every \d+m?s|'
+    rb'(@at |"pause_until":")\{@\d{1,5}\}|"original"|"ack_policy":"flow_control"'
+)
+"""Matches requests that start a timer of less than ten seconds."""
 _SHORT_WAIT: Final = re.compile(rb'"(ack_wait|backoff|idle_heartbeat|priority_timeout|expires)":\[?\d{1,9}\D|-NAK ')
 _HEARTBEAT: Final = "100 Idle Heartbeat"
 _CONSUMING: Final = re.compile(rb'CONSUMER\.|"mirror"|"sources"')
 CONFIGURING: Final = ("$JS.API.STREAM.CREATE.", "$JS.API.STREAM.UPDATE.")
+_RESTORE: Final = "$JS.API.STREAM.RESTORE."
+_CREATE: Final = re.compile(r"\$JS\.API\.STREAM\.CREATE\.([^.*> ]+)")
 _PULL: Final = "$JS.API.CONSUMER.MSG.NEXT."
 _OVER: Final = re.compile(r"NATS/1\.0 [45]")
 _BATCH: Final = re.compile(r'\A\d{1,9}\Z|(?<="batch":)\d{1,9}')
@@ -36,20 +67,15 @@ _IN_MEMORY: Final = re.compile(
     rb'\+NXT|"mem_storage":true|"persist_mode":"async"|pinned_client|"flow_control"|STREAM\.RESTORE|STREAM\.SNAPSHOT'
 )
 """Matches requests that may create state which a server keeps only in memory."""
-_OF_ONE_SERVER: Final = re.compile(rb'"async"|num_replicas|"placement"|\{@| 0 0 1 JAN|(LEADER|PEER|SERVER|META)\.')
-"""Matches requests to which a cluster responds differently from a standalone server.
-
-A cluster reports replicas and leaders, and the clocks of its servers differ from the client's clock. The pattern also
-matches message schedules that fire at midnight on 1 January. Every simulation starts at midnight on 1 January, so a
-slow cluster restart could trigger a schedule set for that minute.
-"""
 
 
 class Script(NamedTuple):
-    """A named conformance script, which is either a generated case or a random trace."""
+    """A named conformance script, which is a generated case, a random trace or a trace file."""
 
     name: str
     trace: Trace
+    is_recorded: bool = True
+    """Whether the script is part of refjs and has recorded responses."""
 
 
 @cache
@@ -75,29 +101,51 @@ def similar_cases(name: str) -> Sequence[str]:
     return next((names for names in kinds() if name in names), [name])
 
 
+def scripts_of(action: Play, pattern: str) -> list[Script]:
+    """Return the scripts that one name of ``action`` selects. The action's own traces take precedence."""
+    if pattern not in action.traces:
+        return named(pattern)
+    try:
+        return [Script(pattern, decode(msgspec.json.encode(action.traces[pattern]), pattern), is_recorded=False)]
+    except TraceError as error:
+        raise BadPlanError(str(error).removesuffix(".")) from error
+
+
+def is_random(name: str) -> bool:
+    """Return whether a script is drawn by the generator, so that its steps depend on the version of refjs."""
+    return _RANDOM.fullmatch(name) is not None
+
+
 def named(pattern: str) -> list[Script]:
     """Return the scripts whose names match a pattern. Raise ``BadPlanError`` if no script matches."""
-    drawn = _RANDOM.fullmatch(pattern)
-    if drawn is not None:
-        return [Script(pattern, (stream_trace if drawn[1] == "streams" else consumer_trace)(0, int(drawn[2])))]
+    if drawn := _RANDOM.fullmatch(pattern):
+        return [Script(pattern, generate(0, int(drawn[2]), _PRESETS[drawn[1]]).trace, is_recorded=False)]
+    if (stored := _RECORDED.fullmatch(pattern)) and int(stored[2]) < RECORDED_TRACES:
+        return [Script(pattern, decode(_read_traces(stored[1])[int(stored[2])]))]
     if pattern in generated():
         return [Script(pattern, generated()[pattern].trace)]
     matches = re.compile(translate(pattern)).match
     found = [Script(name, case.trace) for name, case in generated().items() if matches(name)]
     if not found:
-        raise BadPlanError(f"no script matches {pattern!r}: try 'streams/limits/*' or 'random/consumers/1'")
+        raise BadPlanError(f"no script matches {pattern!r}: try 'streams/limits/*', 'random/1' or a .json file")
     return found
 
 
+@cache
+def _read_traces(kind: str) -> Sequence[bytes]:
+    with ZipFile(_ARCHIVE) as archive:
+        return archive.read(kind).splitlines()
+
+
 def all_recorded() -> list[Script]:
-    """Return the scripts that have recorded responses: all generated cases and the first few random traces."""
-    generated = [f"random/{kind}/{number}" for kind in ("streams", "consumers") for number in range(RECORDED_TRACES)]
-    return [script for pattern in ("*", *generated) for script in named(pattern)]
+    """Return the scripts that have recorded responses: all generated cases and the stored random traces."""
+    stored = [f"recorded/{kind}/{number}" for kind in ("streams", "consumers") for number in range(RECORDED_TRACES)]
+    return [script for pattern in ("*", *stored) for script in named(pattern)]
 
 
-def suits_a_cluster(trace: Trace) -> bool:
-    """Return whether a cluster must respond to a trace exactly as a standalone server does."""
-    return not has_restarts(trace) and _OF_ONE_SERVER.search(msgspec.json.encode(trace)) is None
+def has_timers(trace: Trace) -> bool:
+    """Return whether a trace starts a timer that can fire between its steps."""
+    return depends_on_time(trace) or _TIMER.search(msgspec.json.encode(trace)) is not None
 
 
 def has_consumers(trace: Trace) -> bool:
@@ -117,13 +165,18 @@ def has_short_waits(trace: Trace) -> bool:
 
 def configured(trace: Trace, config: Mapping[str, Json]) -> Trace:
     """Return a copy of the trace in which ``config`` overrides the configuration of every stream."""
-    steps = [
-        replace(step, json={**step.json, **config})
-        if isinstance(step, Request) and step.subject.startswith(CONFIGURING) and isinstance(step.json, dict)
-        else step
-        for step in trace.steps
-    ]
-    return Trace(steps=steps, end=trace.end)
+    return replace(trace, steps=[with_stream_config(step, lambda own: {**own, **config}) for step in trace.steps])
+
+
+def with_stream_config(step: Step, change: Callable[[dict[str, Json]], Json]) -> Step:
+    """Apply ``change`` to the configuration in a request that creates, updates or restores a stream."""
+    if not isinstance(step, Request) or not isinstance(step.json, dict):
+        return step
+    if step.subject.startswith(CONFIGURING):
+        return replace(step, json=change(step.json))
+    if step.subject.startswith(_RESTORE) and isinstance(config := step.json.get("config"), dict):
+        return replace(step, json={**step.json, "config": change(config)})
+    return step
 
 
 def rests(trace: Trace) -> list[int]:
@@ -143,15 +196,23 @@ def safe_restart_points(trace: Trace, heard: Observations) -> list[int]:
     """
     written = [msgspec.json.encode(step) for step in trace.steps]
     batches = [position for position, step in enumerate(written) if _IN_BATCHES.search(step)]
-    last = next((position for position, step in enumerate(written) if _IN_MEMORY.search(step)), len(written) - 1)
+    lost = (n for n, step in enumerate(trace.steps) if _IN_MEMORY.search(written[n]) or _lasts_one_connection(step))
+    last = next(lost, len(written) - 1)
     waits = list(_waits(trace, heard))
     return [
         position
         for position, step in enumerate(trace.steps[: last + 1])
         if position
+        and not isinstance(step, Restart)
         and not (batches and batches[0] < position <= batches[-1])
         and not any(since < step.at <= until for since, until in waits)
     ]
+
+
+def _lasts_one_connection(step: Step) -> bool:
+    """Return whether a step has an effect that the client does not restore, or repeats, when it reconnects."""
+    is_verbose = isinstance(step, Connect) and bool(step.options.get("verbose"))
+    return is_verbose or isinstance(step, Send) or (isinstance(step, Unsubscribe) and step.max > 0)
 
 
 def _waits(trace: Trace, heard: Observations) -> Iterator[tuple[int, int]]:
@@ -186,21 +247,42 @@ def up_to(end: int, heard: Observations, expected: Observations) -> Observations
 
 
 def _is_after(end: int, event: Json) -> bool:
-    at = str(event.get("at"))[1:] if isinstance(event, dict) else ""
-    return at.isdigit() and int(at) > end
+    return (arrival_of(event) or 0) > end
 
 
-def with_pauses(trace: Trace, positions: Sequence[int], takes: int, *, restarts: bool) -> Trace:
+def arrival_of(message: Json) -> int | None:
+    """Return the time in ms at which a recorded message arrived. An idle heartbeat has no time."""
+    found = _TIME.fullmatch(str(message.get("at"))) if isinstance(message, dict) else None
+    return None if found is None else int(found[1])
+
+
+def with_pauses(
+    trace: Trace, positions: Sequence[int], takes: int, fill: Callable[[int], Sequence[Step]] = lambda _: ()
+) -> Trace:
     """Return a copy of the trace with a pause of ``takes`` milliseconds before each step in ``positions``.
 
-    If ``restarts`` is true, the servers are restarted during each pause.
+    ``fill`` returns the steps with which the pause before a position begins.
     """
     steps = list(trace.steps)
     for position in sorted(positions, reverse=True):
         at = steps[position].at
-        restart = [Restart(at=at, takes=takes, kill=True)] if restarts else []
-        steps[position:] = *restart, *(_later(step, at, takes) for step in steps[position:])
+        steps[position:] = *fill(position), *(_later(step, at, takes) for step in steps[position:])
     return Trace(steps=steps, end=trace.end + takes * len(positions))
+
+
+def step_downs(trace: Trace, position: int) -> list[Step]:
+    """Return a step-down request for each stream that a trace has created before ``position``."""
+    requests = [step for step in trace.steps[:position] if isinstance(step, Request)]
+    streams = dict.fromkeys((step.account, found[1]) for step in requests if (found := _CREATE.fullmatch(step.subject)))
+    return [
+        Request(
+            at=trace.steps[position].at,
+            account=account,
+            lane=f"{STEP_DOWN} {position} {number}",
+            subject=f"$JS.API.STREAM.LEADER.STEPDOWN.{name}",
+        )
+        for number, (account, name) in enumerate(streams)
+    ]
 
 
 def _later(step: Step, since: int, delay: int) -> Step:

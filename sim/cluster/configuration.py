@@ -10,7 +10,7 @@ from refjs.engine.options import BrokerOptions
 from refjs.engine.server_quota import JetStreamBounds
 from refjs.types.units import MILLISECOND
 from sim.cluster.keys import Keys
-from sim.world.settings import AccountSettings, NewKey, ServerSettings, Settings
+from sim.world.settings import AccountSettings, NewKey, ScriptSettings, ServerSettings, Settings
 
 OPERATOR: Final = UserConfig("operator", "secret")
 """The system account user that the simulated operator logs in as."""
@@ -27,6 +27,8 @@ class Configuration:
         self.keys = Keys()
         self.account: AccountSettings | None = None
         """The account settings, or ``None`` if the server has no users or accounts configured."""
+        self.script: ScriptSettings | None = None
+        """The settings of a script's set-up, which replace the accounts and the limits."""
 
     def change(self, settings: Settings) -> SecurityChanged | None:
         """Apply new settings, and return the reload event to deliver to a running server, if any."""
@@ -47,6 +49,8 @@ class Configuration:
         options.sync_interval = server.sync_interval_ms * MILLISECOND or options.sync_interval
         if self.account is not None:
             options.security = _security(self.account)
+        if self.script is not None:
+            options.security, options.bounds = self.script.security, self.script.bounds
         return options
 
 

@@ -17,10 +17,11 @@ from sim.cluster import final_state
 from sim.faults.targets import Host
 from sim.histories.history import History
 from sim.histories.records import Copies, Mark
-from sim.plans.actions import Action
+from sim.plans.actions import Action, Play
 from sim.world.disk import Fate
 from sim.world.network import Network
 from sim.world.server import ProcessState
+from sim.world.settings import ScriptSettings
 from sim.world.setup import Setup
 from sim.world.tcp import TcpConnection
 from sim.world.world import World
@@ -127,6 +128,8 @@ class Served(ABC):
         self._workload = Workload(self._app, actions)
         self._backends = {name: [name] for name in setup.server_names}
         """The servers behind each address that clients connect to, in round-robin order."""
+        self.has_exact_clocks = setup.exact_clocks or self.is_standalone
+        self.serves_only_scripts = all(isinstance(action, Play) for action in actions)
 
     @property
     @abstractmethod
@@ -199,6 +202,23 @@ class Served(ABC):
         if wipe:
             host.disk.wipe()
             self.history.mark(Mark.WIPED, server)
+
+    @abstractmethod
+    def set_up(self, settings: ScriptSettings | None) -> None:
+        """Give every server the settings of a script at its next start. None restores the plan's settings."""
+
+    def stream_leaders(self) -> list[str]:
+        """Return the servers that lead a stream."""
+        return [
+            name
+            for name, broker in self._living().items()
+            if broker.jetstream is not None
+            and any(host.leading for each in broker.jetstream.streams.values() for host in each.hosts.values())
+        ]
+
+    @abstractmethod
+    def compare_replicas(self) -> None:
+        """Compare the replicas of each stream with each other and with their disks, and record any difference."""
 
     @abstractmethod
     def _port(self, server: str) -> Port:

@@ -8,10 +8,12 @@ from typing import Final
 
 from refjs.broker.broker import Broker
 from refjs.jetstream.api.account_streams import AccountStreams
+from refjs.replica.metadata_entries import AssignStream
 from refjs.replica.replica import Replica
 from refjs.types.units import SECOND, Nanos, Seq
 from sim.histories.history import History
 from sim.histories.records import Listed, Observed, Placed, Position, Sized
+from sim.plans.actions import SCRIPT_PREFIX
 from sim.world.world import EPOCH_NS
 
 _MOMENT: Final = SECOND
@@ -48,10 +50,11 @@ def observe(history: History, brokers: Mapping[str, Broker], applied: Callable[[
         names: list[str] = []
         for streams in _accounts(broker):
             for stream, assignment in streams.assignments.items():
-                names.append(stream)
-                placed[stream] = tuple(assignment.peers)
+                own = _name_of(assignment)
+                names.append(own)
+                placed[own] = tuple(assignment.peers)
                 host = streams.hosts.get(stream)
-                names += [] if host is None else [f"{stream}/{name}" for name in host.replica.consumers]
+                names += [] if host is None else [f"{own}/{name}" for name in host.replica.consumers]
         history.add(Listed(history.now, server, tuple(names)))
     for stream, peers in placed.items():
         history.add(Placed(history.now, stream, peers))
@@ -82,8 +85,14 @@ def _replicas(brokers: Mapping[str, Broker]) -> Iterator[tuple[str, str, str, Re
     """Yield the server name, stream name, group name and replica object for every stream replica."""
     for server, broker in brokers.items():
         for streams in _accounts(broker):
-            for stream, host in streams.hosts.items():
-                yield server, stream, host.assignment.group, host.replica
+            for host in streams.hosts.values():
+                yield server, _name_of(host.assignment), host.assignment.group, host.replica
+
+
+def _name_of(assignment: AssignStream) -> str:
+    """Return a stream's name in the history. The accounts of a script may have streams with the same name."""
+    account, name = assignment.account, assignment.name
+    return f"{name} of {account}" if account.startswith(SCRIPT_PREFIX) else name
 
 
 def _accounts(broker: Broker) -> list[AccountStreams]:

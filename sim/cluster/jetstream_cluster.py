@@ -80,7 +80,7 @@ from sim.world.message_text import of_peer
 from sim.world.network import MILLION, Deliver, Link, Network, Pipe
 from sim.world.releases import Release
 from sim.world.server import Arrival, Machine, Server
-from sim.world.settings import AccountSettings, Settings
+from sim.world.settings import AccountSettings, ScriptSettings, Settings
 from sim.world.setup import Setup, server_name
 from sim.world.world import NEVER, World
 
@@ -251,6 +251,12 @@ class _Machine(Machine[NodeEvent]):
         self._leads = {}
 
     def audit(self) -> None:
+        """Compare a running node's state with that of the other replicas, and check the node for leaks."""
+        self.compare_state()
+        if self.node is not None and self._cluster.as_served:
+            check_leaks(self._cluster.history, self._server.name, self._server.disk, self.node, self.configuration.keys)
+
+    def compare_state(self) -> None:
         """Check a running node's invariants, and compare its state with that of the other replicas."""
         if self.node is None:
             return
@@ -261,8 +267,6 @@ class _Machine(Machine[NodeEvent]):
         for group, state in _states(self.node):
             if state is not None:
                 self._cluster.auditor.look(self._server.name, group.name, group.raft.state.applied, state)
-        if self._cluster.as_served:
-            check_leaks(self._cluster.history, self._server.name, self._server.disk, self.node, self.configuration.keys)
 
     def _read_disk(self, node: Node) -> None:
         """Compare each group's in-memory state with the state that a restart would recover from disk."""
@@ -563,6 +567,14 @@ class JetStreamCluster(Served):
         if reloaded is not None:
             self._servers[server].receive(reloaded)
 
+    def set_up(self, settings: ScriptSettings | None) -> None:
+        for machine in self._machines.values():
+            machine.configuration.script = settings
+
+    def compare_replicas(self) -> None:
+        for machine in self._machines.values():
+            machine.compare_state()
+
     def add_server(self, instead_of: str) -> Server[NodeEvent]:
         """Add a server with the cluster's account settings.
 
@@ -710,6 +722,7 @@ class JetStreamCluster(Served):
     def _build(self, world: World, name: str) -> None:
         rng = world.stream(f"server {name}")
         clock = Clock(rng.between(-_CLOCK_ERROR_NS, _CLOCK_ERROR_NS), rng.between(-200, 200))
+        clock = Clock() if self.has_exact_clocks else clock
         disk = SimDisk(world, rng.split(), disk_behaviour=self.profiles[name].disk_behaviour)
         server: Server[NodeEvent] = Server(world, name, clock=clock, disk=disk)
         machine = _Machine(self, server, rng)

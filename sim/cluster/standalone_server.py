@@ -44,7 +44,7 @@ from sim.world.disk import SimDisk
 from sim.world.network import MILLION, Network
 from sim.world.releases import Release
 from sim.world.server import Machine, Server
-from sim.world.settings import Settings
+from sim.world.settings import ScriptSettings, Settings
 from sim.world.setup import Setup
 from sim.world.world import NEVER, World
 
@@ -244,6 +244,12 @@ class StandaloneServer(Served):
         reloaded = self._machine.configuration.change(settings)
         if reloaded is not None:
             self._server.receive(reloaded)
+
+    def set_up(self, settings: ScriptSettings | None) -> None:
+        self._machine.configuration.script = settings
+
+    def compare_replicas(self) -> None:
+        self._machine.read_disk()
 
     def reinstall(self, server: str, release: Release) -> None:
         """Emulate the disk behaviour of another release. A standalone server ignores the release's Raft settings."""

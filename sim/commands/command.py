@@ -61,6 +61,9 @@ def add_parser(subparsers: SubParsers) -> None:
     one.add_argument("scenario", nargs="?", help=f"{_WHICH} (default: the plan's scenario)")
     one.add_argument("--seed", type=int, help="seed for the plan and all random delays (default: the plan's, or 1)")
     one.add_argument("--plan", type=Path, metavar="FILE", help="run this YAML plan instead of generating one")
+    one.add_argument("--trace", type=Path, metavar="FILE", help="play this JSON trace, such as one that a hunt saved")
+    size = "with --trace: the number of servers and of each stream's replicas (default: 1, a standalone server)"
+    one.add_argument("--servers", type=_up_to(5), metavar="N", help=size)
     _profile(one)
     one.add_argument("--save-plan", type=Path, metavar="FILE", help="save the plan as YAML, to edit or replay it")
     _output(one)

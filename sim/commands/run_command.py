@@ -19,9 +19,13 @@ from sim.faults import describe
 from sim.histories.history import BadHistoryError, History, load
 from sim.histories.records import Ended, Invoked
 from sim.pictures import story
+from sim.plans.actions import Play
 from sim.plans.plan import BadPlanError, Plan, load_plan
+from sim.plans.trace_files import BadTraceError, read_trace
 from sim.report import page
+from sim.scenarios.fuzz import single_trace
 from sim.scenarios.ignored_settings import print_ignored_settings
+from sim.scenarios.plan_generator import FAULT_FREE_MS
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import Run, Scenario, complete, generate_plan, run, with_profile
 from sim.wording import counted
@@ -36,7 +40,7 @@ class UsageError(BadInputError):
 
 def run_one(args: Namespace) -> int:
     """Run a scenario or a plan, print the result, and write the requested files."""
-    plan = load_plan(args.plan) if args.plan else None
+    plan = _chosen_plan(args)
     name = args.scenario or (plan.scenario if plan else "")
     if not name:
         raise UsageError("specify a scenario, or a plan that names one; `refjs sim list` shows the scenarios")
@@ -64,6 +68,24 @@ def run_one(args: Namespace) -> int:
         _print_run(scenario, outcome, verbose=args.verbose)
         _narrate(args, outcome.history, outcome.result)
     return outcome.result.exit_code
+
+
+def _chosen_plan(args: Namespace) -> Plan | None:
+    """Return the plan that ``--plan`` or ``--trace`` selects, if any."""
+    if args.trace is None:
+        if args.servers is not None:
+            raise UsageError("--servers applies only to a trace; add --trace")
+        return load_plan(args.plan) if args.plan else None
+    if args.plan is not None:
+        raise UsageError("specify either --plan or --trace; a plan can name a trace file in a `play` action")
+    if args.start is not None:
+        raise UsageError("--trace applies only to simulated servers; use `refjs conform trace` for real ones")
+    name, servers = args.trace.name, args.servers or 1
+    try:
+        traces = {name: read_trace(args.trace)}
+    except BadTraceError as error:
+        raise UsageError(str(error)) from error
+    return single_trace(Play(FAULT_FREE_MS, "x1", (name,), servers, traces=traces), servers)
 
 
 def _run_real(args: Namespace, scenario: Scenario, seed: int, plan: Plan) -> int:

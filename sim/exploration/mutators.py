@@ -79,7 +79,8 @@ def mutated(rng: Rng, plan: Plan, other: Plan) -> Plan:
         from sim.clients.scripts import similar_cases  # noqa: PLC0415 - generating all cases takes seconds
 
         name = one(rng, playing.scripts)
-        return with_scripts(fresh(rng, [plan.scenario]), (name if rng.below(2) else one(rng, similar_cases(name)),))
+        name = name if rng.below(2) else one(rng, similar_cases(name))
+        return with_scripts(fresh(rng, [plan.scenario]), (name,), playing.traces)
     if plan.scenario.startswith(FUZZ):
         return changed(rng, plan, other if other.scenario.startswith(FUZZ) else plan)
     if plan.scenario.startswith(CONFIGURATIONS):

@@ -441,7 +441,8 @@ class VectorPlayed(msgspec.Struct, frozen=True, tag="conversed", omit_defaults=T
     ``since`` is the time at which the test started, and ``said`` is a hash of the data that the client and the server
     exchanged. If a response was wrong, ``place`` identifies the first failing step, and ``expected`` and ``came`` hold
     the expected and actual responses. ``request`` describes that step, and ``failed_at`` is the time of its result.
-    ``restarts`` lists the steps of a failed script before which the servers were restarted.
+    ``restarts`` lists the steps of a failed script before which the servers were restarted. ``skipped`` lists the steps
+    of a script whose responses could not be compared.
     """
 
     at: Nanos
@@ -455,6 +456,7 @@ class VectorPlayed(msgspec.Struct, frozen=True, tag="conversed", omit_defaults=T
     request: str = ""
     failed_at: Nanos = 0
     restarts: tuple[int, ...] = ()
+    skipped: tuple[int, ...] = ()
 
 
 @final

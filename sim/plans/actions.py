@@ -19,8 +19,10 @@ STREAM: Final = "ORDERS"
 CONSUMER: Final = "worker"
 ADMINISTRATOR: Final = "admin"
 """The endpoint name of the client that creates and updates streams and consumers."""
+SCRIPT_PREFIX: Final = "xsmq"
+"""The start of the names of a script's streams and accounts."""
 RECORDED_TRACES: Final = 1_000
-"""The number of random traces of each kind that have recorded responses (``refjs.conform.families.recorded``)."""
+"""The number of stored random traces of each kind. They have recorded responses (``sim.clients.scripts``)."""
 
 
 @unique
@@ -44,6 +46,10 @@ class Ending(StrEnum):
     """The servers lose their unsynced writes. If the script uses consumers, a standalone server is killed instead."""
     LOST_DISK = "lost_disk"
     """The servers are killed. If the streams have three or more replicas, one server restarts with an empty disk."""
+    KILL_LEADER = "kill_leader"
+    """Only a server that leads a stream is killed, and it restarts after the others have elected a leader."""
+    STEP_DOWN = "step_down"
+    """No server stops, but the leader of each stream steps down. This has no effect on streams with one replica."""
 
 
 class _Action(msgspec.Struct, frozen=True, tag_field="do", forbid_unknown_fields=True):
@@ -310,12 +316,12 @@ class Converse(_Action, tag="converse", frozen=True):
 class Play(_Action, tag="play", frozen=True):
     """A client runs conformance scripts, and every response must match that of a single fault-free server.
 
-    ``scripts`` names generated cases, such as ``streams/limits/*``, or random traces, such as ``random/streams/7`` and
-    ``random/consumers/7``. ``replicas`` sets the replica count of the scripts' streams. If ``restarts`` is n, the
-    streams use file storage, and all servers are restarted up to n times per script while the client is idle.
-    ``ending`` selects how the servers are stopped. The shrinker writes two more fields for an action with one script:
-    ``steps`` lists the steps to play, counted from 1, and ``restart_before`` lists steps before which the servers
-    restart if the client is idle.
+    ``scripts`` names generated cases, such as ``streams/limits/*``, trace files, such as ``bug.json``, or random
+    traces, such as ``random/7``, ``random/streams/7`` and ``random/consumers/7``. ``replicas`` sets the replica count
+    of the scripts' streams. If ``restarts`` is n, the servers are restarted up to n times per script while the client
+    is idle. ``ending`` selects how the servers are stopped. If all of them stop, the streams use file storage. The
+    shrinker writes two more fields for an action with one script: ``steps`` lists the steps to play, counted from 1,
+    and ``restart_before`` lists steps before which the servers restart if the client is idle.
     """
 
     client: Name
@@ -325,6 +331,8 @@ class Play(_Action, tag="play", frozen=True):
     ending: Ending = Ending.KILL
     steps: tuple[Count, ...] = ()
     restart_before: tuple[Count, ...] = ()
+    traces: dict[str, dict[str, object]] = {}
+    """The content of each trace file in ``scripts``, by name. A file that is missing here is read and added."""
 
 
 @final
@@ -483,6 +491,8 @@ _ENDINGS: Final = {
     Ending.KILL: "the servers are killed",
     Ending.POWER: "the power fails",
     Ending.LOST_DISK: "the servers are killed and one loses its disk",
+    Ending.KILL_LEADER: "a stream's leader is killed",
+    Ending.STEP_DOWN: "the streams' leaders step down",
 }
 
 

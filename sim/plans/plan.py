@@ -52,6 +52,7 @@ from sim.plans.actions import (
     clients_of,
     describe_action,
 )
+from sim.plans.trace_files import BadTraceError, embed_traces
 from sim.plans.yaml_file import BadYamlError
 from sim.wording import explain_mismatch
 from sim.world.releases import Release
@@ -63,7 +64,16 @@ _HEADER: Final = (
 )
 _READING_ORDER: Final = ("scenario", "seed", "setup", "clients", "faults", "heal_ms", "end_ms", "came_to")
 
-_SELDOM: Final = ("step_us", "profile", "quicker", "snapshot_entries", "snapshot_part", "tags", "sync_interval")
+_SELDOM: Final = (
+    "step_us",
+    "profile",
+    "quicker",
+    "snapshot_entries",
+    "snapshot_part",
+    "tags",
+    "sync_interval",
+    "exact_clocks",
+)
 """The setup fields that are written to a plan only if they are set."""
 
 _SELDOM_DONE: Final = frozenset(
@@ -151,11 +161,21 @@ class BadPlanError(BadInputError):
 def load_plan(path: Path) -> Plan:
     """Read a plan from a YAML file, or raise ``BadPlanError`` if the file is unreadable or invalid."""
     try:
-        return parse_plan(as_utf8(path.read_bytes()).decode())
+        plan = parse_plan(as_utf8(path.read_bytes()).decode())
     except OSError as error:
         raise BadPlanError(f"cannot read the plan {path}: {error.strerror}") from error
     except BadPlanError as error:
         raise BadPlanError(f"{path} is not a valid plan: {error}") from error
+    return with_trace_files(plan, path.parent)
+
+
+def with_trace_files(plan: Plan, folder: Path) -> Plan:
+    """Return a plan that contains the trace files that it names. Raise ``BadPlanError`` if one is invalid."""
+    try:
+        clients = plan.clients and tuple(embed_traces(action, folder) for action in plan.clients)
+    except BadTraceError as error:
+        raise BadPlanError(str(error)) from error
+    return msgspec.structs.replace(plan, clients=clients)
 
 
 def parse_plan(text: str) -> Plan:

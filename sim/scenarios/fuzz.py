@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
+from collections.abc import Mapping
 from functools import partial
 from typing import Final
 
@@ -47,7 +48,7 @@ from sim.scenarios.plan_generator import (
     with_fault,
 )
 from sim.scenarios.run_checks import FOLLOWS
-from sim.scenarios.scenario import Scenario
+from sim.scenarios.scenario import DRAIN_NS, Scenario
 from sim.world.network import Network
 from sim.world.setup import Setup, Weather, server_name
 from sim.world.world import World
@@ -170,14 +171,33 @@ def small(scenario: Scenario) -> Scenario:
     return dataclasses.replace(scenario, name=f"{scenario.name}_small", question=question, within=small_sizes)
 
 
-def with_scripts(plan: Plan, names: tuple[str, ...]) -> Plan:
-    """Return a copy of a ``conformance_traces`` plan that runs the named scripts and lasts until they finish."""
+def with_scripts(plan: Plan, names: tuple[str, ...], traces: Mapping[str, dict[str, object]] | None = None) -> Plan:
+    """Return a copy of a ``conformance_traces`` plan that runs the named scripts and lasts until they finish.
+
+    ``traces`` holds the content of the scripts that are trace files.
+    """
     (playing,) = plan.clients or ()
     assert isinstance(playing, Play)
     is_alone = plan.setup is not None and plan.setup.servers == 1
     each_ms = _SCRIPT_MS + (0 if is_alone else _RESTART_MS * playing.restarts)
     end_ms = 2 * FAULT_FREE_MS + each_ms * len(names) + (_LONGEST_MS if is_alone else _RESTART_MS)
-    return replace(plan, clients=(replace(playing, scripts=names),), end_ms=end_ms)
+    return replace(plan, clients=(replace(playing, scripts=names, traces=dict(traces or {})),), end_ms=end_ms)
+
+
+def single_trace(playing: Play, servers: int, snapshot_entries: int = 10, spare_ms: int = 60_000) -> Plan:
+    """Return a ``conformance_traces`` plan that lasts until ``playing`` has played the one trace that it contains.
+
+    ``spare_ms`` is the additional time for requests that get no response on the simulated servers.
+    """
+    from sim.clients.script_player import expected_duration  # noqa: PLC0415 - few runs need the oracle
+
+    end_ms = playing.at_ms + spare_ms + expected_duration(playing, is_standalone=servers == 1) + DRAIN_NS // MILLISECOND
+    return Plan(1, end_ms, (), (playing,), _setup_for_scripts(servers, snapshot_entries), "traces")
+
+
+def _setup_for_scripts(servers: int, snapshot_entries: int) -> Setup:
+    setup = Setup(servers, _NEAR_NS, Weather(_NEAR_NS // 5), routes_end=True, quicker=8)
+    return replace(setup, snapshot_entries=snapshot_entries, exact_clocks=servers > 1)
 
 
 def single_vector(vector: str, servers: int) -> Plan:
@@ -230,12 +250,12 @@ def _playing(rng: Rng, servers: tuple[str, ...]) -> Plan:
 
     del servers
     count, entries = one(rng, (1, 1, 1, 3)), one(rng, (3, 10))
-    setup = Setup(count, _NEAR_NS, Weather(_NEAR_NS // 5), routes_end=True, quicker=8, snapshot_entries=entries)
+    setup = _setup_for_scripts(count, entries)
     restarts = one(rng, (0, 0, 1, 3)) if count == 1 else rng.below(3)
     names = [one(rng, one(rng, kinds())) for _ in range(_CASES // count)]
     names += [random_script(rng) for _ in range(_TRACES // count)]
     replicas = one(rng, (1, count, count))
-    ending = one(rng, tuple(each for each in Ending if replicas > 1 or each is not Ending.LOST_DISK))
+    ending = one(rng, tuple(Ending) if replicas > 1 else (Ending.KILL, Ending.POWER))
     playing = Play(FAULT_FREE_MS, "x1", (), replicas, restarts, ending if restarts else Ending.KILL)
     return with_scripts(Plan(1, 2, (), (playing,), setup), tuple(names))
 

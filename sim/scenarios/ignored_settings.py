@@ -36,13 +36,15 @@ class _Unsupported(NamedTuple):
     faults: tuple[type[Fault], ...] = ()
 
 
-_RAFT: Final = ("routes_end", "quicker", "snapshot_entries", "snapshot_part", "tags")
+_RAFT: Final = ("routes_end", "quicker", "snapshot_entries", "snapshot_part", "tags", "exact_clocks")
 _SERVER: Final = ("max_storage", "max_memory", "tags", "sync_interval_ms")
 _JETSTREAM: Final = (Quota, Rekey, Reshape, StepDown, Upgrade)
 _UNSUPPORTED: Final[dict[type, _Unsupported]] = {
     JetStreamCluster: _Unsupported("in a cluster", ()),
     StandaloneServer: _Unsupported("on a standalone server", _RAFT, ("tags",), (Reshape, StepDown)),
-    RaftGroup: _Unsupported("in a bare Raft group", ("routes_end", "tags"), _SERVER[:-1], (Quota, Rekey)),
+    RaftGroup: _Unsupported(
+        "in a bare Raft group", ("routes_end", "tags", "exact_clocks"), _SERVER[:-1], (Quota, Rekey)
+    ),
     LeafDeployment: _Unsupported("without JetStream", (*_RAFT, "profile", "sync_interval"), _SERVER, _JETSTREAM),
     RaftSteps: _Unsupported(
         "on scripted Raft steps",

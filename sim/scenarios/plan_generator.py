@@ -197,9 +197,10 @@ def backup(rng: Rng, at_ms: int, *, consumers: bool) -> Backup:
 
 
 def random_script(rng: Rng) -> str:
-    """Return the name of a random conformance trace, usually one with recorded responses."""
-    number = rng.below(RECORDED_TRACES if rng.below(4) else 1 << 32)
-    return f"random/{one(rng, ('streams', 'consumers'))}/{number}"
+    """Return the name of a new random trace, or sometimes of a stored one that has recorded responses."""
+    if rng.below(3):
+        return f"random/{rng.below(1 << 32)}"
+    return f"recorded/{one(rng, ('streams', 'consumers'))}/{rng.below(RECORDED_TRACES)}"
 
 
 def scope_of(plan: Plan) -> Scope:

@@ -7,6 +7,7 @@ from bdb import BdbQuit
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field
+from pathlib import Path
 from time import process_time
 from typing import Final, Protocol, TypeAlias, final
 
@@ -22,7 +23,7 @@ from sim.histories.history import History
 from sim.histories.records import Began, Ended, Failed
 from sim.plans.actions import ADMINISTRATOR, Action, clients_of, usual
 from sim.plans.nemesis import Deployment, Nemesis
-from sim.plans.plan import BadPlanError, Plan, check
+from sim.plans.plan import BadPlanError, Plan, check, with_trace_files
 from sim.scenarios.crashes import crash_record
 from sim.scenarios.run_checks import CustomChecker, check_run
 from sim.scenarios.survivable_faults import survivable
@@ -138,7 +139,11 @@ def with_profile(plan: Plan, profile: Release | None) -> Plan:
 
 
 def complete(scenario: Scenario, seed: int, plan: Plan) -> Plan:
-    """Fill in a plan's missing setup and clients from the scenario, and set the plan's scenario name and seed."""
+    """Fill in a plan's missing setup and clients from the scenario, and set the plan's scenario name and seed.
+
+    Trace files that the plan names but does not contain are read from the current directory.
+    """
+    plan = with_trace_files(plan, Path())
     return msgspec.structs.replace(
         plan,
         scenario=scenario.name,

@@ -1,9 +1,12 @@
-"""The server configuration settings that a fault plan can change."""
+"""The server configuration settings that a fault plan or a script can change."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
 from typing import TypeAlias, final
+
+from refjs.account.config import SecurityConfig
+from refjs.engine.server_quota import JetStreamBounds
 
 
 @final
@@ -37,6 +40,15 @@ class AccountSettings:
 @final
 class NewKey:
     """A key rotation: from its next start, the server encrypts with a new key and still accepts the old keys."""
+
+
+@final
+@dataclass(frozen=True, slots=True)
+class ScriptSettings:
+    """The accounts and the server limits of a script's set-up, which are read at startup."""
+
+    security: SecurityConfig
+    bounds: JetStreamBounds
 
 
 Settings: TypeAlias = ServerSettings | AccountSettings | NewKey

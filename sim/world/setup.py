@@ -58,6 +58,8 @@ class Setup(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     """The placement tags of each server, keyed by server name."""
     sync_interval: SyncInterval = ""
     """The servers' ``sync_interval`` setting, such as ``always`` or ``10s``. An empty string selects the default."""
+    exact_clocks: bool = False
+    """Whether the clocks of a cluster start without an offset or drift, as that of a standalone server does."""
 
     @property
     def sync_interval_ns(self) -> Nanos | None:

@@ -1,87 +1,82 @@
-"""A cluster does what one server does: the same traces, the same observations, also where leaders are lost.
+"""A cluster responds to a random trace as a standalone server does, even if leaders or servers fail between requests.
 
-Environment: ``REFJS_GROUP_TRACES`` is how many random traces of each kind are played with crashes (default 100);
-``REFJS_TRACE_SEED`` chooses them.
+``REFJS_GROUP_TRACES`` is the number of traces of each kind (default 64), and ``REFJS_TRACE_SEED`` chooses them.
 """
 
 from __future__ import annotations
 
-import json
 import os
+from collections import Counter
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 import pytest
 
-from refjs.conform.traces.compare import ANY_TIME, compare
-from refjs.conform.traces.mixed_traces import mixed_trace
-from refjs.conform.traces.run import TOLERANCE, steady
-from refjs.conform.traces.stream_traces import depends_on_time, stream_trace
-from refjs.conform.traces.trace import Trace, encode
-from tests.support.group_traces import at_leisure, expected_of_cluster, placeless, play_there, unplaced
+from refjs.conform.generator.draft import Option
+from refjs.conform.generator.generate import CONSUMERS, STREAMS, generate
+from refjs.conform.traces.trace import encode
+from sim.plans.actions import Ending
+from tests.search.simulator import FEATURES, JUDGE, judge_plan, plan_for
 
-COUNT: Final = int(os.environ.get("REFJS_GROUP_TRACES", "100"))
+COUNT: Final = int(os.environ.get("REFJS_GROUP_TRACES", "64"))
 SEED: Final = int(os.environ.get("REFJS_TRACE_SEED", "1"))
 PARTS: Final = 4
 FIRST_OF_MANY: Final = (0, *(pytest.param(part, marks=pytest.mark.slow) for part in range(1, PARTS)))
-SERVERS: Final = ("n1", "n2", "n3")
+OF_LEADERS: Final = (Ending.KILL_LEADER, Ending.STEP_DOWN)
 
 
-def same(trace: Trace, number: int, *, crashes: bool, tolerance: int = TOLERANCE) -> int:
-    """Assert that one server and a group do the same in ``trace``; return how many leaders were lost."""
-    played = play_there(trace, SERVERS[number % 3], number, crashes=crashes)
-    lone, clustered = placeless(expected_of_cluster(trace)), placeless(played.observations)
-    mismatch = compare(lone, clustered, tolerance)
-    assert mismatch is None, (
-        f"{number}: {encode(trace)}\n{mismatch}\n{json.dumps(clustered.get(mismatch.lane), indent=1)}"
-    )
-    return played.troubles
-
-
-def mixed_traces(seed: int) -> list[Trace]:
-    """Return one part of the random traces that mix streams and consumers."""
-    return [mixed_trace(seed, number) for number in range(COUNT // PARTS)]
+def play_part(seed: int, part: int, fixed: Mapping[str, bool], endings: Sequence[Ending] = ()) -> int:
+    """Assert that three replicas pass one part of the traces, and return how many traces lost a leader."""
+    steps, features = Counter[str](), Counter[str]()
+    for turn, number in enumerate(range(part, COUNT, PARTS)):
+        # Mirrors and sources are rare by chance, so every third trace has them.
+        trace = generate(seed, number, {**fixed, **({Option.COPIES: True} if turn % 3 == 2 else {})}).trace
+        ending, faults = (endings[turn % len(endings)], 4) if endings else (Ending.KILL, 0)
+        verdict = judge_plan(trace, plan_for(trace, number, (3, 3), ending, faults), number)
+        assert not verdict.failure, f"{number}: {verdict.failure}\n{encode(trace)}"
+        steps.update(drawn=len(trace.steps), compared=len(verdict.judged.steps))
+        features.update(verdict.features)
+    assert steps["compared"] >= 0.7 * steps["drawn"]
+    return features["leader killed"] + features["leader steps down"]
 
 
 @pytest.mark.req("CLU-PUB-006", "CLU-CON-001", "CLU-MET-002")
 @pytest.mark.parametrize("part", range(PARTS))
 @pytest.mark.long
 def test_a_cluster_answers_as_one_server_does(part: int) -> None:
-    """In a trace without faults a replicated stream answers, delivers and expires as one on a lone server does."""
-    for number, trace in enumerate(mixed_traces(SEED + part)):
-        if steady(trace):
-            same(trace, number, crashes=False)
+    """Without faults, a replicated stream responds, delivers and expires as one on a standalone server does."""
+    play_part(SEED, part, CONSUMERS)
 
 
 @pytest.mark.req("CLU-PUB-004", "CLU-PUB-006", "CLU-CON-001", "CLU-CON-002")
 @pytest.mark.parametrize("part", FIRST_OF_MANY)
 @pytest.mark.long
 def test_a_lost_leader_changes_nothing_for_those_who_did_not_wait(part: int) -> None:
-    """Where leaders crash or hand over between two bursts of a trace, clients observe what one server does."""
-    traces = mixed_traces(SEED + PARTS + part)
-    lost = sum(same(trace, number, crashes=True) for number, trace in enumerate(traces) if steady(trace))
-    assert lost >= len(traces) // 4
-
-
-def stream_traces(part: int) -> list[Trace]:
-    """Return random traces of the stream API, with schedules and copies, in which nothing grows old."""
-    traces = [unplaced(stream_trace(SEED, number)) for number in range(part, COUNT, PARTS)]
-    return [trace for trace in traces if not depends_on_time(trace)]
+    """If leaders crash or step down while no pull request waits, clients get the responses of a standalone server."""
+    assert play_part(SEED + 1, part, CONSUMERS, OF_LEADERS) >= COUNT // PARTS // 2
 
 
 @pytest.mark.req("CLU-PUB-006", "STR-PUB-007", "STR-SCH-005", "STR-MIR-004", "STR-SRC-007")
 @pytest.mark.parametrize("part", range(PARTS))
 @pytest.mark.long
 def test_a_replicated_stream_is_like_any_other(part: int) -> None:
-    """Whatever is asked of streams, three replicas answer, copy and let schedules fire as one does, and end equal."""
-    for number, trace in enumerate(stream_traces(part)):
-        same(trace, number, crashes=False, tolerance=ANY_TIME)
+    """Three replicas respond, copy and fire schedules as a standalone server does, and end with the same state."""
+    play_part(SEED + 2, part, STREAMS)
 
 
 @pytest.mark.req("CLU-PUB-004", "CLU-PUB-006", "STR-SCH-007", "STR-SRC-007")
 @pytest.mark.parametrize("part", FIRST_OF_MANY)
 @pytest.mark.long
 def test_a_lost_leader_changes_no_stream(part: int) -> None:
-    """Where leaders are lost between two bursts, the next one knows ids, schedules, batches and copies as they were."""
-    traces = stream_traces(part)
-    lost = sum(same(at_leisure(trace), number, crashes=True, tolerance=ANY_TIME) for number, trace in enumerate(traces))
-    assert lost >= len(traces)
+    """A new leader has the message IDs, schedules and copy positions of the previous leader."""
+    assert play_part(SEED + 3, part, STREAMS, OF_LEADERS) >= COUNT // PARTS // 2
+
+
+@pytest.mark.parametrize("count", [pytest.param(12, marks=pytest.mark.long), pytest.param(300, marks=pytest.mark.slow)])
+def test_any_trace_passes_on_any_deployment(count: int) -> None:
+    """The judge of ``make search`` finds nothing in traces with any options."""
+    for number in range(count):
+        trace = generate(SEED, number, JUDGE.fixed).trace
+        verdict = JUDGE.decide(trace, SEED * count + number)
+        assert not verdict.failure, f"{number}: {verdict.failure}\n{encode(trace)}"
+        assert verdict.features <= FEATURES

@@ -94,6 +94,7 @@ CHANGES: Final[dict[str, object]] = {
     "snapshot_part": 20,
     "tags": {"n1": ("!jetstream",)},
     "sync_interval": "always",
+    "exact_clocks": True,
 }
 
 

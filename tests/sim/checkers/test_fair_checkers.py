@@ -10,7 +10,7 @@ from refjs.conform.traces.run import try_here
 from refjs.conform.traces.trace import Request, Trace
 from sim.checkers.catalogue import check_history
 from sim.checkers.verdict import CheckResult, Kind
-from sim.clients.missing_streams import as_on_one_server
+from sim.clients.cluster_scripts import as_on_one_server
 from sim.histories.history import History
 from sim.histories.records import (
     AckConfirmed,

@@ -1,0 +1,139 @@
+"""Accounts for the documented differences between a cluster and a standalone server.
+
+``portable`` removes the parts of a script that only one of them accepts. ``as_on_one_server`` converts the responses
+in which a refjs cluster follows a nats-server cluster.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+from typing import Final
+
+import msgspec
+from msgspec.structs import replace
+
+from refjs.conform.matching import Json
+from refjs.conform.traces.compare import Observations, body_of
+from refjs.conform.traces.run import try_here
+from refjs.conform.traces.setup import Account, Setup
+from refjs.conform.traces.trace import Request, Restart, Step, Trace, has_restarts
+from sim.clients.scripts import has_timers, with_stream_config
+
+_STREAM_REQUEST: Final = re.compile(
+    r"\$JS\.API\.(?:STREAM\.(?:INFO|PURGE|MSG\.GET|MSG\.DELETE)|CONSUMER\.UNPIN)\.([^.]+)"
+)
+"""Matches the requests for which a cluster looks for the stream before it validates the body (STR-INF-006)."""
+_CREATE: Final = re.compile(r"\$JS\.API\.STREAM\.CREATE\.([^.]+)")
+_ABOUT_PEERS: Final = re.compile(r"\$JS\.API\.((STREAM|CONSUMER)\.(LEADER|PEER|CANCEL_MOVE)|SERVER|META)\.")
+_CONSUMER_CREATE: Final = ("$JS.API.CONSUMER.CREATE.", "$JS.API.CONSUMER.DURABLE.CREATE.")
+_NEW_YEAR: Final = b" 0 0 1 JAN"
+"""Every simulation starts at midnight on 1 January, so a schedule for that minute can fire during a slow restart."""
+_PLACING: Final = ("num_replicas", "placement", "persist_mode")
+_NOT_FOUND: Final = (404, 10059)
+_BAD_REQUEST: Final = 400
+
+
+def comparable_steps(trace: Trace, *, has_exact_clocks: bool) -> list[int]:
+    """Return the indexes of the steps to which a cluster must respond as a standalone server does.
+
+    Requests about leaders and peers are left out. The result ends before the first step after which the states may
+    differ.
+    """
+    positions: list[int] = []
+    for position, step in enumerate(trace.steps):
+        written = msgspec.json.encode(step)
+        if _NEW_YEAR in written or (b"{@" in written and not has_exact_clocks):
+            break
+        if isinstance(step, Restart) and step.setup is not None and step.setup.has_tiers:
+            break
+        if isinstance(step, Restart) and has_timers(replace(trace, steps=trace.steps[:position])):
+            break  # The timers of a cluster would fire during its elections.
+        if not (isinstance(step, Request) and _ABOUT_PEERS.match(step.subject)):
+            positions.append(position)
+    return positions
+
+
+def portable(trace: Trace, replicas: int) -> Trace:
+    """Return a trace without the settings that mean something else in a cluster whose streams have ``replicas``.
+
+    A cluster restores memory streams after a restart, so a trace with restarts gets file storage. Every replica counts
+    towards an account's storage limits, so replicated streams get accounts without those limits.
+    """
+    restarts = has_restarts(replace(trace, steps=trace.steps[1:]))
+    return replace(trace, steps=[_portable(step, replicas, in_files=restarts) for step in trace.steps])
+
+
+def _portable(step: Step, replicas: int, *, in_files: bool) -> Step:
+    if isinstance(step, Restart) and step.setup is not None and replicas > 1:
+        return replace(step, setup=_without_sizes(step.setup))
+    if isinstance(step, Request) and step.subject.startswith(_CONSUMER_CREATE) and isinstance(step.json, dict):
+        config = step.json.get("config")
+        if isinstance(config, dict):
+            unwanted = ("num_replicas", "mem_storage") if in_files else ("num_replicas",)
+            return replace(step, json={**step.json, "config": _omit(config, unwanted)})
+    return with_stream_config(step, lambda config: _omit(config, _PLACING) | ({"storage": "file"} if in_files else {}))
+
+
+def _omit(fields: dict[str, Json], names: Collection[str]) -> dict[str, Json]:
+    return {name: value for name, value in fields.items() if name not in names}
+
+
+def _without_sizes(setup: Setup) -> Setup:
+    def relax(account: Account) -> Account:
+        return replace(account, limits=account.limits and replace(account.limits, max_memory=-1, max_storage=-1))
+
+    return replace(setup, accounts=tuple(map(relax, setup.accounts)))
+
+
+def as_on_one_server(trace: Trace, expected: Observations, actual: Observations, replicas: int = 1) -> Observations:
+    """Return a cluster's responses in the form that they have on a standalone server.
+
+    A cluster reports a missing stream before an invalid body (STR-INF-006), and omits ``did_create`` if the stream
+    already exists (STR-CRT-003). Such a response is converted only if the reference server confirms that state. A
+    cluster also returns ``[]`` for a page of names that the offset has emptied (STR-INF-010), and counts the bytes of
+    every replica in an account's usage.
+    """
+    found = dict(actual)
+    for position, step in enumerate(trace.steps):
+        if not isinstance(step, Request) or len(expected.get(step.lane, ())) != 1:
+            continue
+        match actual.get(step.lane):
+            case [dict(message)] if body := body_of(message):
+                wanted = body_of(expected[step.lane][0])
+                body = _convert(trace, position, wanted, body, replicas)
+                found[step.lane] = expected[step.lane] if body is wanted else [{**message, "json": body}]
+            case _:
+                pass
+    return found
+
+
+def _convert(
+    trace: Trace, position: int, wanted: dict[str, Json], body: dict[str, Json], replicas: int
+) -> dict[str, Json]:
+    step = trace.steps[position]
+    assert isinstance(step, Request)
+    if (named := _STREAM_REQUEST.match(step.subject)) and _error(body) == _NOT_FOUND:
+        return wanted if _error(wanted)[0] == _BAD_REQUEST and _is_missing(trace, position, named[1]) else body
+    if (named := _CREATE.match(step.subject)) and "did_create" in wanted and "did_create" not in body:
+        return body if _is_missing(trace, position, named[1]) else {**body, "did_create": True}
+    if step.subject == "$JS.API.STREAM.NAMES" and body.get("total") and body.get("streams") == []:
+        return {**body, "streams": None}
+    if step.subject == "$JS.API.INFO":
+        sizes = [name for name in ("memory", "storage", "reserved_memory", "reserved_storage") if name in wanted]
+        return body | {name: wanted[name] for name in sizes if body.get(name) == int(str(wanted[name])) * replicas}
+    return body
+
+
+def _is_missing(trace: Trace, position: int, stream: str) -> bool:
+    """Return whether the reference server lacks ``stream`` when the step at ``position`` arrives."""
+    step = trace.steps[position]
+    info = Request(at=step.at, account=step.account, lane="exists", subject=f"$JS.API.STREAM.INFO.{stream}")
+    responses = try_here(replace(trace, steps=[*trace.steps[:position], info])).get("exists", ())
+    return any(_error(body_of(each)) == _NOT_FOUND for each in responses)
+
+
+def _error(body: dict[str, Json]) -> tuple[Json, Json]:
+    """Return the status code and the error code of a response, or two Nones."""
+    error = body.get("error")
+    return (error.get("code"), error.get("err_code")) if isinstance(error, dict) else (None, None)

@@ -1,0 +1,108 @@
+"""Finds the earliest wrong response to a script, and the time from which its responses depend on exact timing."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from refjs.conform.families.recorded import anywhere
+from refjs.conform.matching import Json
+from refjs.conform.traces.builder import depends_on_time
+from refjs.conform.traces.compare import ANY_TIME, UNORDERED, Mismatch, Observations, compare, without_times
+from refjs.conform.traces.differences import find_all
+from refjs.conform.traces.run import TOLERANCE, shifted, try_here
+from refjs.conform.traces.trace import Request, Restart, Trace
+from refjs.types.profile import DEFAULT
+from sim.clients.scripts import STEP_DOWN, arrival_of, configured, has_short_waits, has_timers
+
+_SHIFTS: Final = 4
+_SLIGHT: Final = (12, 12)
+_WIDE: Final = (40, 60)
+"""How many ms early and late a step may be sent to test whether its timing matters."""
+
+
+class Difference(NamedTuple):
+    """A mismatch, and the time in ms since the script began at which it first shows."""
+
+    at: int
+    mismatch: Mismatch
+
+
+def first_difference(trace: Trace, expected: Observations, actual: Observations, tolerance: int) -> Difference | None:
+    """Return the earliest difference between two sets of responses to ``trace``, or None if they match."""
+    expected, actual = _in_order(expected), _in_order(actual)
+    found = [
+        Difference(_time_of(trace, each, expected, actual, tolerance), each)
+        for each in find_all(trace, DEFAULT, expected, actual, tolerance, strict=True)
+    ]
+    return min(found, key=lambda each: each.at, default=None)
+
+
+def _in_order(lanes: Observations) -> Observations:
+    """Sort equal messages of an unordered lane by time. The members of a queue group get them in any combination."""
+    return {
+        lane: sorted(heard, key=lambda each: (without_times(each), arrival_of(each) or 0))
+        if lane.startswith(UNORDERED)
+        else heard
+        for lane, heard in lanes.items()
+    }
+
+
+def _time_of(trace: Trace, mismatch: Mismatch, expected: Observations, actual: Observations, tolerance: int) -> int:
+    ours, theirs = expected.get(mismatch.lane, []), actual.get(mismatch.lane, [])
+    if mismatch.lane.startswith(UNORDERED):
+        odd = _unmatched(ours, theirs) + _unmatched(theirs, ours)
+    else:
+        lengths = range(max(len(ours), len(theirs)))
+        index = next(n for n in lengths if compare({"": ours[n : n + 1]}, {"": theirs[n : n + 1]}, tolerance))
+        # A heartbeat has no time, so the message before it stands in.
+        odd = [each for heard in (ours, theirs) for each in heard[index : index + 1]]
+        odd += ours[:index][-1:] if None in map(arrival_of, odd) else []
+    times = [at for at in map(arrival_of, odd) if at is not None]
+    began = next((step.at for step in trace.steps if getattr(step, "lane", None) == mismatch.lane), 0)
+    return min(times, default=began)
+
+
+def _unmatched(messages: Sequence[Json], others: Sequence[Json]) -> list[Json]:
+    """Return the last of those ``messages`` that occur more often than in ``others``, ignoring their times."""
+    left, unmatched = Counter(map(without_times, others)), list[Json]()
+    for each in sorted(messages, key=lambda each: arrival_of(each) or 0):
+        left[without_times(each)] -= 1
+        unmatched += [each] * (left[without_times(each)] < 0)
+    return unmatched
+
+
+def unsteady_from(trace: Trace, expected: Observations, *, restarts: bool, has_exact_clocks: bool) -> int:
+    """Return the time from which the reference server's responses change if the steps are slightly early or late.
+
+    Simulated networks and disks cause such delays, so later responses cannot be compared. Return ``ANY_TIME`` if there
+    is no such time.
+    """
+    if not has_timers(trace):
+        return ANY_TIME
+    early, late = _WIDE if has_short_waits(trace) and not has_exact_clocks else _SLIGHT
+    others = (anywhere(try_here(shifted(trace, n, early, late)), restarts=restarts) for n in range(_SHIFTS))
+    differences = (first_difference(trace, expected, each, TOLERANCE) for each in others)
+    return min((each.at - late for each in differences if each is not None), default=ANY_TIME)
+
+
+def expiry_shifted_from(baseline: Trace, faulted: Trace) -> int:
+    """Return the time from which the faults may change responses by restarting the timer that expires messages.
+
+    A running server removes expired messages at intervals, but a new process or leader removes them at once. Return
+    ``ANY_TIME`` if restarts at the times of the faults change nothing on the reference server.
+    """
+    if not depends_on_time(baseline) and b"TTL" not in msgspec.json.encode(baseline):
+        return ANY_TIME
+    steps = [
+        Restart(at=step.at) if isinstance(step, Request) and step.lane.startswith(STEP_DOWN) else step
+        for step in faulted.steps
+    ]
+    versions = (configured(each, {"storage": "file"}) for each in (baseline, replace(faulted, steps=steps)))
+    running, restarted = (anywhere(try_here(each), restarts=True) for each in versions)
+    found = first_difference(baseline, running, restarted, TOLERANCE)
+    return ANY_TIME if found is None else found.at - TOLERANCE
