@@ -1,23 +1,60 @@
-"""A whole server, driven through the JetStream API, behaves like ``refjs.reference``."""
+"""A whole server, driven through the JetStream API by generated traces, behaves like ``refjs.reference``."""
 
 from __future__ import annotations
 
 import os
 from collections import Counter
+from collections.abc import Mapping
 from typing import Final
 
 import pytest
 
+from refjs.api_json.consumer_requests import CONSUMER_CONFIG
+from refjs.api_json.stream_config_request import STREAM_CONFIG
+from refjs.conform.generator.draft import Option
+from refjs.conform.generator.generate import OPERATIONS, generate
+from refjs.conform.traces.trace import encode
 from refjs.reference import JetStream, StreamConfig
-from tests.properties.reference_scripts import Session
+from tests.search.reference import JUDGE, Comparison
+from tests.search.reference_account import HEADERS
 from tests.support.wire_jetstream import VirtualLink, WireJetStream
 
-SEEDS: Final = 800 if os.environ.get("HYPOTHESIS_PROFILE") == "nightly" else 70
+TRACES: Final = 4000 if os.environ.get("HYPOTHESIS_PROFILE") == "nightly" else 300
 MUST_BE_REACHED: Final = {
     *("duplicate", "redelivered", "exhausted", "paced", "full"),
     *("10054", "10060", "10070", "10071", "10077", "10100", "10109", "10111", "10116", "10165", "10166"),
     *("404 No Messages", "408 Request Timeout", "408 Requests Pending", "409 Consumer Deleted"),
 }
+
+
+def enable(*features: str, stream: str = "", consumer: str = "", operations: str = "") -> dict[str, bool]:
+    """Return the generator's names for some features, fields and operations, each mapped to True."""
+    chosen = [each for each in OPERATIONS if each.perform.__name__ in operations.split()]
+    assert len(chosen) == len(operations.split())
+    names = [*features, *(each.perform.__qualname__ + each.option for each in chosen)]
+    names += [f"{STREAM_CONFIG.go_type} {name}" for name in stream.split()]
+    names += [f"{CONSUMER_CONFIG.go_type} {name}" for name in consumer.split()]
+    return dict.fromkeys(names, True)
+
+
+_PUBLISHING: Final = {Option.CONSUMERS: False, Option.HEADERS: True}
+_CONSUMING: Final = {Option.BOUNDARIES: False, "second stream": False} | enable(
+    Option.CONSUMERS, operations="acknowledge"
+)
+_WAITING: Final = enable(" no_wait", " expires", "ack 0", operations="publish_burst")
+FOCUSES: Final[tuple[Mapping[str, bool], ...]] = (
+    {},
+    _PUBLISHING | enable(*HEADERS, Option.BOUNDARIES, stream="allow_rollup_hdrs sealed", operations="update_stream"),
+    _PUBLISHING | enable("Nats-Msg-Id", "Nats-TTL", Option.TIME, stream="duplicate_window max_age max_msg_size"),
+    _PUBLISHING | enable(stream="discard max_msgs max_bytes max_msgs_per_subject", operations="update_stream"),
+    _CONSUMING | _WAITING | enable(Option.TIME, consumer="ack_wait backoff max_deliver"),
+    _CONSUMING | _WAITING | enable("retention", consumer="max_deliver"),
+    _CONSUMING | enable("retention", consumer="filter_subject", operations="update_consumer delete_consumer"),
+    _CONSUMING | _WAITING | enable(consumer="max_ack_pending", operations="pause_consumer delete_consumer"),
+    _CONSUMING | _WAITING | enable(Option.TIME, consumer="replay_policy"),
+    _CONSUMING | enable(consumer="deliver_policy filter_subject", operations="purge_stream delete_message"),
+)
+"""The features that the traces enable in turn, because a few hundred traces would seldom combine them by chance."""
 
 
 @pytest.mark.req(
@@ -27,13 +64,17 @@ MUST_BE_REACHED: Final = {
     "CON-DLV-008", "CON-ACK-004", "CON-ACK-005", "CON-ACK-011", "CON-ACK-012", "CON-ACK-013", "CON-PUL-012",
 )  # fmt: skip
 def test_a_server_behaves_like_the_reference() -> None:
-    """Every reply, delivery, status and counter of a random session equals that of the reference."""
-    seen = Counter[str]()
-    for seed in range(SEEDS):
-        session = Session(seed, VirtualLink())
-        session.run(steps=30)
-        seen += session.seen
+    """Every reply, delivery, status and counter of a generated trace equals that of the reference."""
+    seen, steps, judged = Counter[str](), 0, 0
+    for number in range(TRACES):
+        trace = generate(0, number, {**JUDGE.fixed, **FOCUSES[number % len(FOCUSES)]}).trace
+        comparison = Comparison(trace)
+        verdict = comparison.decide()
+        assert not verdict.failure, f"{verdict.failure}\n{encode(trace)}"
+        seen += comparison.seen
+        steps, judged = steps + len(trace.steps), judged + len(verdict.judged.steps)
     assert MUST_BE_REACHED - set(seen) == set()
+    assert judged > 0.75 * steps
 
 
 @pytest.mark.parametrize("config", [StreamConfig(sealed=True), StreamConfig(max_age=1)])

@@ -3,9 +3,7 @@
 A trace contains no expected replies, because the expected replies are computed by playing the trace on refjs.
 
 - The ``trace`` module defines the JSON format, and the ``moments`` and ``stretch`` modules adjust the times in a trace.
-- The ``builder`` module builds traces step by step, and the ``draft`` module extends the builder with random choices.
-- The modules ``stream_traces``, ``source_traces``, ``consumer_traces`` and ``mixed_traces`` generate the simulator's
-  random traces. Those of the oracle come from ``refjs.conform.generator``.
+- The ``builder`` module builds traces step by step. Random traces come from ``refjs.conform.generator``.
 - The ``player`` module turns steps into bytes, and the ``play`` module sends each step at its scheduled time.
 - The ``lockstep`` module sends each step after the replies to the previous step have arrived.
 - The ``stage`` module plays many traces concurrently.

@@ -1,26 +1,26 @@
 """refjs and the released nats-server do the same in random traces of the stream API.
 
-Environment: ``REFJS_STREAM_TRACES`` is how many are played (default 100).  By hand, and as many as one likes:
-``refjs conform trace --streams 20000 --state run.json --against URL``.
+Environment: ``REFJS_STREAM_TRACES`` is how many stored ones are played (default 100).
+To play new ones, run ``refjs conform trace --streams 20000 --state run.json --against URL``.
 """
 
 from __future__ import annotations
 
 import os
-from functools import partial
 from pathlib import Path
 from typing import Final
 
 import pytest
 
+from refjs.conform.generator.generate import STREAMS, random_trace
 from refjs.conform.hunting.campaign import Campaign, CampaignState, load, save
 from refjs.conform.hunting.comparisons import Target
 from refjs.conform.hunting.trace_command import describe
 from refjs.conform.traces import trace
-from refjs.conform.traces.stream_traces import stream_trace
 from refjs.conform.traces.trace import TraceError
 from refjs.terminal import Progress
 from refjs.testing.peer import RealServer
+from sim.clients.scripts import named
 
 COUNT: Final = int(os.environ.get("REFJS_STREAM_TRACES", "100"))
 
@@ -31,7 +31,7 @@ COUNT: Final = int(os.environ.get("REFJS_STREAM_TRACES", "100"))
 def test_random_traces_of_streams_show_no_difference(nats_server_binary: Path) -> None:
     """Whatever is asked of streams, and published with whatever headers, both servers answer and keep the same."""
     with RealServer(binary=nats_server_binary) as server:
-        campaign = Campaign(partial(stream_trace, 1), seed=1)
+        campaign = Campaign(lambda number: named(f"recorded/streams/{number}")[0].trace, seed=1, recognises=False)
         campaign.run(Target(server.url), COUNT, Progress("unused"))
     assert not campaign.findings, describe(campaign.findings[0])
     assert campaign.state.same > COUNT // 2
@@ -39,8 +39,8 @@ def test_random_traces_of_streams_show_no_difference(nats_server_binary: Path) -
 
 def test_a_trace_is_told_by_its_numbers() -> None:
     """Seed and number give the same trace each time, other ones another, and each survives being written down."""
-    traces = [stream_trace(7, number) for number in range(50)]
-    assert traces == [stream_trace(7, number) for number in range(50)]
+    traces = [random_trace(7, number, STREAMS) for number in range(50)]
+    assert traces == [random_trace(7, number, STREAMS) for number in range(50)]
     assert len({trace.encode(each) for each in traces}) == len(traces)
     assert [trace.decode(trace.encode(each)) for each in traces] == traces
 

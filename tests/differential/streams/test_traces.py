@@ -13,11 +13,11 @@ from typing import Final
 
 import pytest
 
+from refjs.conform.generator.generate import ANY_SERVER, random_trace
 from refjs.conform.hunting.check import check, shrink_all
 from refjs.conform.hunting.comparisons import UNSTRETCHED, Target
 from refjs.conform.hunting.trace_command import describe
 from refjs.conform.traces import trace
-from refjs.conform.traces.mixed_traces import mixed_trace
 from refjs.conform.traces.run import play_here
 from refjs.conform.traces.trace import Trace
 from refjs.testing.peer import RealServer
@@ -34,9 +34,9 @@ def target(nats_server_binary: Path) -> Iterator[Target]:
         yield Target(server.url, at_first=60)
 
 
-def _assert_same(target: Target, traces: Mapping[str, Trace]) -> None:
+def _assert_same(target: Target, traces: Mapping[str, Trace], *, recognises: bool = False) -> None:
     """Fail with the shortest difference, shrunk.  Skip if the machine was too busy for most of the traces."""
-    findings = check(target, traces)
+    findings = check(target, traces, recognises=recognises)
     confirmed = {name: finding for name, finding in findings.items() if not finding.inconclusive}
     if confirmed:
         (smallest,) = shrink_all(target, [min(confirmed.values(), key=lambda each: len(each.trace.steps))])
@@ -49,7 +49,9 @@ def _assert_same(target: Target, traces: Mapping[str, Trace]) -> None:
 @pytest.mark.long
 def test_random_traces_show_no_difference(target: Target) -> None:
     """In random traces refjs answers, delivers, redelivers and expires as nats-server does, at the same times."""
-    _assert_same(target, {f"{SEED}/{number}": mixed_trace(SEED, number) for number in range(COUNT)})
+    _assert_same(
+        target, {f"{SEED}/{number}": random_trace(SEED, number, ANY_SERVER) for number in range(COUNT)}, recognises=True
+    )
 
 
 @pytest.mark.peer
@@ -63,7 +65,7 @@ def test_traces_that_showed_a_difference_show_none_any_more(target: Target) -> N
 
 def test_a_trace_survives_being_written_down() -> None:
     """A trace read from its own JSON is the same trace, and refjs does the same in it each time."""
-    for written in (mixed_trace(SEED, number) for number in range(30)):
+    for written in (random_trace(SEED, number, ANY_SERVER) for number in range(30)):
         read = trace.decode(trace.encode(written))
         assert read == written
         assert play_here(read) == play_here(written)
