@@ -86,7 +86,8 @@ class ConsumerApi:
             request.refuse(config)
             return
         ack_pending_max = self._streams.quota.find_ack_pending_max(stream.replica.stream.config, config)
-        if asked.config.max_ack_pending == 0 and 0 < ack_pending_max < config.max_ack_pending:
+        is_given = asked.config.max_ack_pending or stream.replica.stream.config.consumer_limits.max_ack_pending
+        if not is_given and 0 < ack_pending_max < config.max_ack_pending:
             config.max_ack_pending = ack_pending_max
         batch_max = self._streams.quota.request_batch_max
         if batch_max and not config.max_batch and not config.deliver_subject:
