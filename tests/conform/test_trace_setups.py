@@ -24,7 +24,7 @@ from refjs.conform.traces import trace as traces
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.compare import Mismatch, body_of
 from refjs.conform.traces.run import Finding, play_here
-from refjs.conform.traces.setup import Account, Import, Limits, Setup
+from refjs.conform.traces.setup import Account, Import, Limits, Setup, User
 from refjs.conform.traces.trace import Trace, TraceError, restarts_of, setups_of
 from refjs.types.profile import DEFAULT
 
@@ -43,6 +43,26 @@ def code(trace: TraceBuilder, lane: str) -> Json:
     """Return the error code with which refjs answers a request, or None."""
     error = body_of(play_here(trace.trace())[lane][0]).get("error")
     return error["err_code"] if isinstance(error, dict) else None
+
+
+@pytest.mark.req("CON-CFG-016")
+def test_a_default_from_the_stream_is_refused_if_it_exceeds_the_accounts_max_ack_pending() -> None:
+    """The account's limit lowers only the server's default."""
+    trace = configured(Setup(accounts=(Account(name="A", limits=Limits(max_ack_pending=1)),)))
+    trace.create(consumer_limits={"max_ack_pending": 2})
+    lane = trace.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": {"name": "C", "ack_policy": "explicit"}})
+    assert code(trace, lane) == 10121
+
+
+@pytest.mark.req("PRO-PRM-001")
+def test_a_further_client_logs_in_as_its_own_user() -> None:
+    """The permissions apply to that client alone, and survive saving the trace."""
+    trace = configured(Setup(accounts=(Account(name="A", users=(User(client="a", deny_publish=("%.a",)),)),)))
+    heard = trace.subscribe("%.>")
+    for client, subject in (("a", "%.a"), ("a", "%.b"), ("b", "%.a")):
+        trace.add(traces.Request(at=trace.now, client=client, subject=subject, text=client))
+    lanes = play_here(traces.decode(traces.encode(trace.trace())))
+    assert [(each["subject"], each["text"]) for each in lanes[heard]] == [("%.b", "a"), ("%.a", "b")]
 
 
 def test_each_account_has_its_own_connection() -> None:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from typing import Final
 
 from refjs.conform.generator.draft import Draft, Option
@@ -9,13 +10,15 @@ from refjs.conform.generator.values import last_seq, literal
 from refjs.conform.matching import Json
 from refjs.conform.traces.compare import MEMBER, UNORDERED
 from refjs.conform.traces.run import PREFIX
-from refjs.conform.traces.trace import REST, Connect, Disconnect, Request, Send, Unsubscribe
+from refjs.conform.traces.setup import PASSWORD
+from refjs.conform.traces.trace import MARK, REST, Connect, Disconnect, Request, Send, Unsubscribe
 
+OTHER_ACCOUNT: Final = "B"
 CLIENTS: Final = ("a", "b")
-_RAW: Final = "raw"
+RAW: Final = "raw"
 """The client that writes operations itself. Its connection may be closed for that, so it does nothing else."""
 _SUBJECTS: Final = ("k%.a", "k%.a", "k%.b", "k%.a.b", "k%.a.b.c", "k%")
-_PATTERNS: Final = (*_SUBJECTS, "k%.*", "k%.>", "k%.*.b", "k%.a.>", "k%.*.*", "k%.a.*.c")
+PATTERNS: Final = (*_SUBJECTS, "k%.>", "k%.*", "k%.*", "k%.>", "k%.*.b", "k%.a.>", "k%.*.*", "k%.a.*.c")
 _ODD_SUBJECTS: Final = ("k%.*", "k%.>", "k%..a", "k%.a.", "k%.a*", "k%.>a", "k%.é")
 _OPTIONS: Final = ("verbose", "pedantic", "echo", "headers", "no_responders")
 _PAYLOADS: Final = ("", "x", "hello", "two\r\nlines", "MSG a 1 0\r\n", "\x00é")
@@ -60,18 +63,18 @@ def _forget_subscriptions(draft: Draft, client: str) -> None:
 
 
 def _pattern(draft: Draft) -> str:
-    return draft.pick(*_ODD_SUBJECTS) if draft.is_odd() else draft.pick(*_PATTERNS)
+    return draft.pick(*_ODD_SUBJECTS) if draft.is_odd() else draft.pick(*PATTERNS)
 
 
 def subscribe(draft: Draft) -> None:
     """Subscribe to a subject."""
-    lane = draft.subscribe(draft.pick(*_PATTERNS))
+    lane = draft.subscribe(draft.pick(*PATTERNS))
     draft.noted(f"core subscriptions {draft.client}").append(lane)
 
 
 def join_queue_group(draft: Draft) -> None:
     """Add two members to a new queue group. Chance decides which one gets a message, so they are compared as one."""
-    subject, name = draft.pick(*_PATTERNS), draft.lane("queue")
+    subject, name = draft.pick(*PATTERNS), draft.lane("queue")
     for member in range(2):
         draft.subscribe(subject, name, lane=f"{UNORDERED} {name}{MEMBER}{member}")
 
@@ -97,11 +100,13 @@ def publish(draft: Draft) -> None:
 
 def write_operations(draft: Draft) -> None:
     """Write a few operations in any spelling that the protocol allows. With boundary values, one may be malformed."""
-    draft.add(Connect(at=draft.now, client=_RAW, lane=draft.lane("connection"), options=_connect_options(draft)))
+    draft.add(Connect(at=draft.now, client=RAW, lane=draft.lane("connection"), options=_connect_options(draft)))
     for _ in range(draft.pick(2, 4, 6)):
-        lane = f"{UNORDERED} {draft.lane('written')}"
-        draft.add(Send(at=draft.now, client=_RAW, lane=lane, text=_operation(draft)))
-    draft.add(Disconnect(at=draft.now, client=_RAW))
+        lane, text = f"{UNORDERED} {draft.lane('written')}", _operation(draft)
+        text += _operation(draft) if draft.has("operations in one write", 0.3) and draft.happens(0.5) else ""
+        draft.add(Send(at=draft.now, client=RAW, lane=lane, text=text))
+    if draft.happens(0.5):  # Otherwise its subscriptions also get the messages of the other clients.
+        draft.add(Disconnect(at=draft.now, client=RAW))
 
 
 def publish_header_block(draft: Draft) -> None:
@@ -109,16 +114,24 @@ def publish_header_block(draft: Draft) -> None:
     block, payload, inbox = f"NATS/1.0{draft.pick(*_BLOCKS)}\r\n\r\n", draft.pick("", "x"), "_INBOX.%.raw"
     reply = draft.pick(*_RESERVED_REPLIES) if draft.is_odd(0.3) else inbox
     text = f"HPUB {literal(draft)} {reply} {len(block)} {len(block + payload)}\r\n{block}{payload}\r\n"
-    draft.add(Connect(at=draft.now, client=_RAW, lane=draft.lane("connection")))
-    draft.add(Send(at=draft.now, client=_RAW, lane=draft.lane("written"), text=f"SUB {inbox} s\r\n{text}"))
+    draft.add(Connect(at=draft.now, client=RAW, lane=draft.lane("connection")))
+    draft.add(Send(at=draft.now, client=RAW, lane=draft.lane("written"), text=f"SUB {inbox} s\r\n{text}"))
     draft.look(draft.stream_name, REST)
     draft.ask(f"STREAM.MSG.GET.{draft.stream_name}", {"seq": last_seq(draft)}, "get")
+
+
+def _repeated_options(draft: Draft) -> str:
+    """Return the options of a further CONNECT on an open connection, which may log in to another account."""
+    options: dict[str, Json] = {"verbose": False, "headers": draft.has(Option.HEADERS), **_connect_options(draft)}
+    if draft.has(Option.ACCOUNTS):
+        options |= {"user": MARK + draft.pick("A", OTHER_ACCOUNT), "pass": PASSWORD if draft.happens(0.9) else "x"}
+    return json.dumps(options, separators=(",", ":"))
 
 
 def _operation(draft: Draft) -> str:
     sid, subject, payload = draft.pick("s", "s", "t", "é"), draft.pick(*_SUBJECTS), draft.pick("", "x", "a\r\nb", "%")
     size, block = len(payload.replace("%", PREFIX)), "NATS/1.0\r\nA: 1\r\n\r\n"
-    reply = [draft.pick(*_RESERVED_REPLIES) if draft.is_odd() else "k%.b"] * draft.happens(0.3)
+    reply = [draft.pick(*_RESERVED_REPLIES) if draft.is_odd(0.3) else "k%.b"] * draft.happens(0.3)
     with_headers = ["HPUB", subject, *reply, str(len(block)), str(len(block) + size)], f"{block}{payload}\r\n"
     words, body = draft.pick(
         (["SUB", _pattern(draft), sid], ""),
@@ -128,6 +141,7 @@ def _operation(draft: Draft) -> str:
         (["PUB", subject, *reply, str(size)], f"{payload}\r\n"),
         *[with_headers] * draft.has(Option.HEADERS),
         ([draft.pick("PING", "PONG")], ""),
+        *[(["CONNECT", _repeated_options(draft)], "")] * draft.has("second CONNECT", 0.4),
     )
     if draft.is_odd(0.25):
         return (

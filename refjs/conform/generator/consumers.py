@@ -72,13 +72,15 @@ def _unsuitable(draft: Draft, *, is_push: bool) -> tuple[str, ...]:
 
 def _new_config(draft: Draft, name: str) -> Object:
     is_push, stream = draft.has("push", 0.3) and draft.happens(0.7), draft.stream
-    config: Object = {"ack_policy": draft.pick("explicit", "explicit", "explicit", "explicit", "all", "none")}
+    config: Object = {"ack_policy": draft.pick("explicit", "explicit", "explicit", "explicit", "all", "all", "none")}
     for field, odds in (("deliver_policy", 0.35), ("filter_subject", 0.3), ("filter_subjects", 0.2), ("ack_wait", 0.4)):
         draft.has(f"{CONSUMER_CONFIG.go_type} {field}", odds)
     config |= draw_fields(draft, CONSUMER_CONFIG, _ENABLED, without=_unsuitable(draft, is_push=is_push))
     if is_push:
         config["deliver_subject"] = values.destination(draft, f"p%.{draft.stream_name[1:]}.{name}")
-    elif values.enables(draft, "priorities", "priority_policy", 0.25) and draft.happens(0.8):
+    elif "pinned_client" in draft.settings and draft.happens(0.8):
+        config["priority_policy"] = "pinned_client"
+    elif values.enables(draft, "priorities", "priority_policy", 0.15) and draft.happens(0.8):
         config["priority_policy"] = draft.pick("overflow", "pinned_client", "prioritized")
     if stream is not None and stream.replica.stream.config.retention is Retention.WORK_QUEUE and draft.happens(0.9):
         config |= {"ack_policy": "explicit", "deliver_policy": "all"}
@@ -164,8 +166,12 @@ def get_consumer_info(draft: Draft) -> None:
 
 
 def pause_consumer(draft: Draft) -> None:
-    """Pause or resume a consumer."""
+    """Pause or resume a consumer. A client often pulls during the pause, which then ends."""
     _ask(draft, "CONSUMER.PAUSE", consumer_requests.PAUSE, "pause")
+    for name, host in _consumers(draft).items():
+        if host.consumer.config.pause_until and draft.happens(0.5):
+            pull(draft)
+            draft.ask(f"CONSUMER.PAUSE.{draft.stream_name}.{name}", kind="pause")
 
 
 def unpin_client(draft: Draft) -> None:
@@ -241,9 +247,11 @@ def acknowledge(draft: Draft) -> None:
         publish(draft)
         pull(draft)
         return
-    nth = draft.pick(*pending) if pending and draft.happens(0.9) else draft.chance.randrange(len(seqs))
+    nth = draft.pick(*pending, max(pending)) if pending and draft.happens(0.9) else draft.chance.randrange(len(seqs))
     text = _ack_text(draft)
     draft.ack(consumer, nth, text, confirmed=text.startswith("+NXT") or draft.happens(0.8))
+    if text == "-NAK" and draft.happens(0.6):
+        pull(draft)
 
 
 def _subscribe(draft: Draft, name: str) -> None:

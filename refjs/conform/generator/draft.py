@@ -58,19 +58,20 @@ class Option(StrEnum):
     SECOND_KILL = "second kill"
     ACCOUNTS = "accounts"
     IMPORTS = "imports"
+    PERMISSIONS = "permissions"
 
 
 _ODDS: Final = {
     Option.JETSTREAM: 0.92,
     Option.CONSUMERS: 0.6,
-    Option.COPIES: 0.18,
+    Option.COPIES: 0.2,
     Option.CORE: 0.12,
     Option.HEADERS: 0.9,
     Option.COMPRESSION: 0.2,
     Option.LARGE: 0.08,
     Option.CLIENTS: 0.15,
     Option.BACKUP: 0.08,
-    Option.BOUNDARIES: 0.25,
+    Option.BOUNDARIES: 0.3,
     Option.TIME: 0.35,
     Option.RESTARTS: 0.2,
     Option.SECOND_RESTART: 0.3,
@@ -87,8 +88,13 @@ class Draft(TraceBuilder):
         self.chance = Random(f"{seed}/{number}")  # noqa: S311 - not a secret
         self.profile = profile
         self._features: dict[str, bool] = {each: self.happens(_ODDS.get(each, 0.5)) for each in Option}
+        if fixed.get(Option.ACCOUNTS, self._features[Option.ACCOUNTS]):  # Much of a set-up is about the core protocol.
+            self._features[Option.JETSTREAM] = self.happens(0.65)
         self._features.update(fixed)
         self._fixed = fixed
+        self._oddness = self.pick(1, 1, 2, 4)
+        self.density = self.pick(0.7, 1, 1, 1.5, 2.2)
+        """The factor for the odds of each field, header and operation. Some bugs need many, and others few."""
         self._may_retract = False
         """Whether the latest step may still be removed, so that the server's clock must not advance yet."""
         self.is_timed = self.has(Option.TIME)
@@ -102,7 +108,7 @@ class Draft(TraceBuilder):
         self.configs: dict[tuple[str, str], Object] = {}
         """The accepted configuration of each stream and each ``<stream>.<consumer>``, keyed by account and name."""
         self.settings: list[str] = []
-        """The flags of a stream that the enabled operations need."""
+        """The flags of a stream, and the priority policy, that the enabled operations need."""
         self.notes: dict[str, list[Json]] = {}
         """What the operations remember for later ones, such as the open subscriptions."""
 
@@ -132,7 +138,7 @@ class Draft(TraceBuilder):
 
     def is_odd(self, probability: float = 0.06) -> bool:
         """Return whether the next value should lie on or just outside a boundary."""
-        return self.has(Option.BOUNDARIES) and self.happens(probability)
+        return self.has(Option.BOUNDARIES) and self.happens(probability * self._oddness)
 
     # -- state --------------------------------------------------------------------------------------------------
 

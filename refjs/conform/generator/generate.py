@@ -26,7 +26,7 @@ class Operation(NamedTuple):
     weight: float
     odds: float = 0.5
     setting: str = ""
-    """The flag of a stream that the operation needs."""
+    """The flag of a stream, or the priority policy, that the operation needs."""
     reads: bool = False
     """Whether the operation leaves the messages and the settings of all streams as they are."""
 
@@ -34,7 +34,7 @@ class Operation(NamedTuple):
 OPERATIONS: Final = (
     Operation(publishes.publish, Option.JETSTREAM, 14, 1),
     Operation(publishes.publish_burst, Option.JETSTREAM, 2, 0.3),
-    Operation(publishes.publish_atomic_batch, Option.HEADERS, 7, 0.15, "allow_atomic"),
+    Operation(publishes.publish_atomic_batch, Option.HEADERS, 9, 0.17, "allow_atomic"),
     Operation(publishes.publish_fast_batch, Option.JETSTREAM, 7, 0.1, "allow_batched"),
     Operation(publishes.publish_schedule, Option.HEADERS, 4, 0.1, "allow_msg_schedules"),
     Operation(clients.publish_header_block, Option.HEADERS, 2, 0.08),
@@ -59,7 +59,7 @@ OPERATIONS: Final = (
     Operation(consumers.get_consumer_info, Option.CONSUMERS, 4, 0.8, reads=True),
     Operation(consumers.list_consumers, Option.CONSUMERS, 1, 0.15, reads=True),
     Operation(consumers.pause_consumer, Option.CONSUMERS, 2, 0.15),
-    Operation(consumers.unpin_client, Option.CONSUMERS, 1, 0.2),
+    Operation(consumers.unpin_client, Option.CONSUMERS, 3, 0.1, "pinned_client"),
     Operation(consumers.reset_consumer, Option.CONSUMERS, 2, 0.2),
     Operation(consumers.answer_flow_control, Option.CONSUMERS, 1, 0.3),
     Operation(consumers.unsubscribe, Option.CONSUMERS, 2, 0.4, reads=True),
@@ -68,7 +68,7 @@ OPERATIONS: Final = (
     Operation(clients.join_queue_group, Option.CORE, 1.5, reads=True),
     Operation(clients.unsubscribe, Option.CORE, 2, 0.7, reads=True),
     Operation(clients.publish, Option.CORE, 10, 1, reads=True),
-    Operation(clients.write_operations, Option.CORE, 2, reads=True),
+    Operation(clients.write_operations, Option.CORE, 2, 0.6, reads=True),
     Operation(servers.pass_time, Option.TIME, 7, 1),
 )
 _WITHOUT_JETSTREAM: Final = (Option.CORE, Option.CLIENTS)
@@ -161,7 +161,7 @@ def _begin(draft: Draft) -> None:
 def _perform(draft: Draft, operations: list[Operation]) -> None:
     """Choose an account, a client, a stream and an operation that suits the state, and perform the operation."""
     has_jetstream = draft.has(Option.JETSTREAM)
-    draft.account = servers.OTHER_ACCOUNT if draft.has(Option.ACCOUNTS) and draft.happens(0.25) else ""
+    draft.account = clients.OTHER_ACCOUNT if draft.has(Option.ACCOUNTS) and draft.happens(0.25) else ""
     further = clients.CLIENTS if draft.has(Option.CLIENTS) or not has_jetstream else ()
     draft.client = draft.pick(*[""] * has_jetstream, *further)
     existing = list(draft.streams())
@@ -181,7 +181,7 @@ def _perform(draft: Draft, operations: list[Operation]) -> None:
 def _audit(draft: Draft) -> None:
     """Request the state of every stream and consumer, so that a difference that no reply has shown comes to light."""
     draft.client = ""
-    for account in ("", servers.OTHER_ACCOUNT) if draft.has(Option.ACCOUNTS) else ("",):
+    for account in ("", clients.OTHER_ACCOUNT) if draft.has(Option.ACCOUNTS) else ("",):
         draft.account = account
         streams.await_copies(draft)
         for name in list(draft.streams()):

@@ -67,6 +67,8 @@ _ALLOWED_BY: Final = {
     "Nats-Incr": ("allow_msg_counter", 0.9),
 }
 """The headers that a stream must allow, with the probability that a publish then has them."""
+_ENABLED: Final = {"Nats-Msg-Id": 0.3, "Nats-Expected-Last-Subject-Sequence": 0.2, "Nats-Required-Api-Level": 0.05}
+"""The probability that a trace uses a header, if it is not the usual one."""
 
 
 def _draw_headers(draft: Draft, subject: str, table: Mapping[str, Callable[[Draft, str], str]]) -> dict[str, str]:
@@ -74,7 +76,9 @@ def _draw_headers(draft: Draft, subject: str, table: Mapping[str, Callable[[Draf
     for name, draw in table.items() if draft.has(Option.HEADERS) else ():
         setting, odds = _ALLOWED_BY.get(name, ("", 0.0))
         if not draft.config.get(setting):
-            odds = (0.05 if setting else 0.35) * values.enables(draft, name, name, 0.15)
+            odds = (0.05 if setting else 0.8 if draft.has(f"frequent {name}", 0.3) else 0.3) * values.enables(
+                draft, name, name, _ENABLED.get(name, 0.12)
+            )
         if odds and draft.happens(odds):
             spelling = draft.pick(name.lower(), f"X-{name}", f"{name}-X") if draft.is_odd() else name
             headers[spelling] = draft.pick(*_ODD_VALUES) if draft.is_odd(0.15) else draw(draft, subject)
@@ -86,9 +90,12 @@ def _draw_headers(draft: Draft, subject: str, table: Mapping[str, Callable[[Draf
 
 def _send(draft: Draft, lane: str, extra: Mapping[str, str], copies: int = 1, subject: str = "") -> dict[str, str]:
     """Publish to the current stream with random headers besides ``extra``, and return all headers."""
+    if "Nats-Batch-Id" in extra and draft.config.get("allow_msg_schedules") and draft.happens(0.3):
+        extra = {**extra, "Nats-Schedule": "@every 1h", "Nats-Schedule-Target": values.literal(draft)}
     subject = subject or values.literal(draft)
     headers = {**_draw_headers(draft, subject, HEADERS), **extra}
     text, repeat = "" if "Nats-Incr" in headers and draft.happens(0.95) else draft.pick(*_PAYLOADS), 1
+    text = "x" if draft.has("equal messages", 0.2) and "Nats-Incr" not in headers else text
     if text and draft.has(Option.LARGE) and draft.happens(0.5):
         text, repeat = "x", draft.pick(*_SIZES)
     draft.add(

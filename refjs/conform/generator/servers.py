@@ -4,17 +4,19 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.conform.generator.draft import Draft, Option
-from refjs.conform.traces.setup import Account, Import, Limits, Setup
+from msgspec.structs import replace
 
-OTHER_ACCOUNT: Final = "B"
+from refjs.conform.generator.clients import CLIENTS, OTHER_ACCOUNT, PATTERNS, RAW
+from refjs.conform.generator.draft import Draft, Option
+from refjs.conform.traces.setup import Account, Import, Limits, Setup, User
+
 _QUIET_MS: Final = 240
 """The idle time before and after a restart, in which a server writes the state of its consumers."""
 _SMALL: Final = (400, 1_000, 100_000)
 
 
 def set_up_accounts(draft: Draft) -> None:
-    """Restart the server with two accounts of the trace's own. The first may have limits and imports."""
+    """Restart the server with two accounts of the trace's own. The first may have limits, imports and users."""
     sizes = ("max_memory", "max_storage", "memory_max_stream_bytes", "storage_max_stream_bytes")
     limits = {name: draft.pick(*_SMALL) for name in sizes if draft.happens(0.2)}
     limits |= {
@@ -28,8 +30,39 @@ def set_up_accounts(draft: Draft) -> None:
         name="A",
         limits=Limits(**limits, max_bytes_required=draft.happens(0.05)),
         imports=tuple(each for each in imports if draft.has(Option.IMPORTS) and draft.happens(0.7)),
+        users=tuple(_draw_user(draft, each) for each in (*CLIENTS, RAW) if draft.has(Option.PERMISSIONS)),
     )
+    if not draft.has(Option.JETSTREAM) and draft.has("limits for clients", 0.3):
+        first = _limit_clients(draft, first)
     draft.restart(setup=Setup(accounts=(first, Account(name=OTHER_ACCOUNT))))
+
+
+def _draw_user(draft: Draft, client: str) -> User:
+    """Return a user with random permissions. A client of JetStream may still use the API and its inboxes."""
+
+    def draw(probability: float, *choices: str) -> tuple[str, ...]:
+        return tuple(draft.chance.sample(sorted({*choices}), draft.pick(1, 1, 2))) if draft.happens(probability) else ()
+
+    if draft.has(Option.JETSTREAM):
+        subjects = ("%.a", "%.b", "%.x.*", *PATTERNS)
+        return User(client=client, deny_publish=draw(0.5, *subjects), deny_subscribe=draw(0.5, *subjects))
+    in_groups = (*PATTERNS, *(f"{each} *" for each in PATTERNS if draft.has("permissions of queue groups")))
+    return User(
+        client=client,
+        allow_publish=draw(0.15, *PATTERNS),
+        deny_publish=draw(0.3, *PATTERNS),
+        allow_subscribe=draw(0.2, *in_groups),
+        deny_subscribe=draw(0.7, *in_groups),
+    )
+
+
+def _limit_clients(draft: Draft, account: Account) -> Account:
+    """Set one limit. After a restart all clients connect at once, so chance would decide which one is refused."""
+    return draft.pick(
+        replace(account, max_subscriptions=draft.pick(2, 4)),
+        replace(account, max_payload=draft.pick(5, 20, 512)),
+        *[replace(account, max_connections=draft.pick(2, 3))] * (not draft.has(Option.RESTARTS)),
+    )
 
 
 def restart(draft: Draft, *, kill: bool) -> None:

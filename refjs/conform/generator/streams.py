@@ -49,11 +49,20 @@ def _new_config(draft: Draft) -> Object:
         "storage": "file" if is_file else "memory",
     }
     config |= draw_fields(draft, STREAM_CONFIG, _ENABLED, without=_OWN if draft.is_odd() else _NOT_AT_FIRST)
+    if draft.has("rollups", 0.15):
+        config["allow_rollup_hdrs"] = True
     if draft.has(Option.COMPRESSION):
         config["compression"] = draw_value(draft, "compression", STREAM_CONFIG.fields["compression"])
-    if draft.has(Option.CONSUMERS) and draft.has("retention", 0.4):
-        config["retention"] = draft.pick("interest", "workqueue")
-    config |= {name: True for name in draft.settings if draft.happens(0.9)}
+    if draft.has("retention", 0.4 if draft.has(Option.CONSUMERS) else 0.12):
+        config["retention"] = draft.pick("interest", "interest", "workqueue")
+    if draft.has("full stream", 0.12):
+        limit = draft.pick("max_msgs", "max_bytes", "max_msgs_per_subject")
+        config |= {
+            limit: draw_value(draft, limit, STREAM_CONFIG.fields[limit]),
+            "discard": draft.pick("new", "new", "old"),
+        }
+        config |= {"discard_new_per_subject": True} if limit.endswith("subject") and config["discard"] == "new" else {}
+    config |= {name: True for name in draft.settings if name in STREAM_CONFIG.fields and draft.happens(0.9)}
     if draft.stream_name == COPY:
         _add_origins(draft, config)
     return _completed(draft, config)
@@ -174,8 +183,12 @@ def purge_stream(draft: Draft) -> None:
 
 def delete_message(draft: Draft) -> None:
     """Delete one message, securely or not."""
-    body = {"seq": values.sequence(draft), **draw_fields(draft, stream_requests.MESSAGE_DELETE, 0.6)}
+    seq = values.sequence(draft)
+    body = {"seq": seq, **draw_fields(draft, stream_requests.MESSAGE_DELETE, 0.6)}
+    subject = values.subject_at(draft, seq)
     draft.ask(f"STREAM.MSG.DELETE.{draft.stream_name}", body, "remove")
+    if subject and draft.has("reads after deletes", 0.3):
+        draft.ask(f"STREAM.MSG.GET.{draft.stream_name}", {draft.pick("last_by_subj", "next_by_subj"): subject}, "get")
 
 
 def _selection(draft: Draft, *selectors: tuple[str, ...]) -> Object:

@@ -12,7 +12,7 @@ from typing import Final
 from refjs.api_json import fields
 from refjs.api_json.fields import Kind, Struct
 from refjs.conform.families.needs import level_of_name
-from refjs.conform.generator.draft import Draft, lanes_of
+from refjs.conform.generator.draft import Draft, Option, lanes_of
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Object
 from refjs.conform.traces.run import PREFIX
@@ -31,6 +31,8 @@ _ODD_TAILS: Final = ("a>", "ab", "*x", "x.a>", "é")
 _ODD_DESTINATIONS: Final = ("$JS.API.STREAM.INFO.%S", "$JS.ACK.%S", "r%.a\r\nb", "r%.a b", "r%.*", "%.a", "")
 _ODD_TEXTS: Final = ("", " ", "a b", "a.b", "*", ">", "a/b", "é", "a" * 256)
 _SHORT_MS: Final = (110, 170, 260, 410)
+_RECORD: Final = (16, 30)
+"""The bytes that a stream in memory and a stream in files count besides the subject and the payload."""
 _CENTURY: Final = 100 * 365 * 24 * HOUR
 _USED: Final = 0.65
 """The probability that a request has a field that its trace enables."""
@@ -41,11 +43,20 @@ def root(draft: Draft) -> str:
     return "t%" if draft.stream_name == "%T" else "%"
 
 
+def _usual_tails(draft: Draft) -> tuple[str, ...]:
+    return ("a", "b") if draft.has("two subjects", 0.4) else _TAILS
+
+
+def _has_odd_subjects(draft: Draft) -> bool:
+    """Return whether the trace uses odd subjects throughout. They matter only if a filter meets a stored message."""
+    return draft.has(Option.BOUNDARIES) and draft.has("odd subjects", 0.25)
+
+
 def literal(draft: Draft) -> str:
     """Return a subject that the current stream most likely listens to."""
     listened = draft.config.get("subjects")
     patterns = [str(each).encode() for each in listened] if isinstance(listened, list) else []
-    tails = _ODD_TAILS if draft.is_odd(0.15) else _TAILS
+    tails = _ODD_TAILS if _has_odd_subjects(draft) and draft.happens(0.6) else _usual_tails(draft)
     candidates = [f"{first}.{tail}" for first in ("%", "t%", "o%") for tail in tails]
     found = [each for each in candidates if any(matches(pattern, each.encode()) for pattern in patterns)]
     return draft.pick(*found) if found and draft.happens(0.98) else f"{root(draft)}.{draft.pick(*_TAILS)}"
@@ -53,18 +64,23 @@ def literal(draft: Draft) -> str:
 
 def stored_subject(draft: Draft) -> str:
     """Return the subject of a stored message, or else any subject."""
-    seqs, stream = stored(draft), draft.stream
-    if stream is None or not seqs or draft.happens(0.15):
-        return literal(draft)
-    subject = stream.replica.stream.store.must_get(draft.pick(*seqs)).subject
-    return subject.decode(errors="replace").replace(PREFIX, MARK)
+    seqs = stored(draft)
+    return subject_at(draft, draft.pick(*seqs)) if seqs and draft.happens(0.85) else literal(draft)
+
+
+def subject_at(draft: Draft, seq: int) -> str:
+    """Return the subject of the current stream's message ``seq``, or an empty string if there is none."""
+    message = None if draft.stream is None else draft.stream.replica.stream.store.get(seq)
+    return "" if message is None else message.subject.decode(errors="replace").replace(PREFIX, MARK)
 
 
 def pattern(draft: Draft) -> str:
     """Return a filter, which may have wildcards."""
     if draft.is_odd():
         return draft.pick(*_ODD_SUBJECTS)
-    return stored_subject(draft) if draft.happens(0.25) else f"{root(draft)}.{draft.pick(*_PATTERN_TAILS)}"
+    if _has_odd_subjects(draft) and draft.happens(0.5):
+        return f"{root(draft)}.{draft.pick(*_ODD_TAILS)}"
+    return stored_subject(draft) if draft.happens(0.4) else f"{root(draft)}.{draft.pick(*_PATTERN_TAILS)}"
 
 
 def patterns(draft: Draft) -> Json:
@@ -72,6 +88,7 @@ def patterns(draft: Draft) -> Json:
     if draft.happens(0.2):
         return [pattern(draft) for _ in range(draft.pick(1, 2, 3))]
     tails = draft.chance.sample(("a", "b", "c", draft.pick("x.*", "x.>", "x.a"), "none"), draft.pick(1, 2, 2, 3))
+    tails = ["a", "b"] if draft.has("two subjects", 0.4) and draft.happens(0.6) else tails
     return [f"{root(draft)}.{tail}" for tail in tails]
 
 
@@ -107,6 +124,10 @@ def size(draft: Draft) -> int:
     """Return a number of bytes that a few messages reach, or one beside the stream's current size."""
     stream = draft.stream
     used = 0 if stream is None else stream.replica.stream.store.bytes
+    if draft.has("equal messages", 0.2):
+        return draft.pick(1, 2, 3) * (_RECORD[draft.has(Option.FILE)] + len(f"{PREFIX}.a") + 1) + draft.pick(
+            -1, 0, 0, 1
+        )
     return used + draft.pick(-1, 0, 1) if used and draft.happens(0.3) else draft.pick(60, 100, 160, 250, 400, 1000)
 
 
@@ -133,7 +154,7 @@ def _deadline(draft: Draft) -> str:
 
 def destination(draft: Draft, usual: str) -> str:
     """Return ``usual``, or rarely a subject to which the server should refuse to send."""
-    return draft.pick(*_ODD_DESTINATIONS) if draft.is_odd(0.15) else usual
+    return draft.pick(*_ODD_DESTINATIONS) if draft.is_odd(0.2) else usual
 
 
 def transform(draft: Draft, first: str = "d%") -> Object:
@@ -161,6 +182,7 @@ _MEANINGS: Final[Mapping[str, Callable[[Draft], Json]]] = {
     ),
     **dict.fromkeys(("filter_subjects", "multi_last"), patterns),
     "max_bytes": size,
+    "max_msgs_per_subject": _one_of(1, 1, 2, 2, 3),
     "max_msg_size": _one_of(4, 30, 90),
     "first_seq": _one_of(1, 2, 10, 1000),
     "offset": _one_of(0, 1, 2, 9, -1),
@@ -245,7 +267,9 @@ def draw_fields(draft: Draft, table: Struct, probability: float, *, without: Col
 
 def enables(draft: Draft, feature: str, name: str, probability: float) -> bool:
     """Return whether the trace uses the field or header ``name``, which the release must have."""
-    return level_of_name(name) <= draft.profile.api_level and draft.has(feature, probability)
+    return level_of_name(name) <= draft.profile.api_level and draft.has(
+        feature, max(probability * draft.density, int(probability))
+    )
 
 
 def change_fields(draft: Draft, table: Struct, old: Object, probability: float, without: Collection[str]) -> Object:

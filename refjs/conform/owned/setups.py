@@ -17,7 +17,7 @@ from refjs.conform.matching import Json
 from refjs.conform.owned.configuration import UnsupportedError
 from refjs.conform.owned.server import OwnedServer
 from refjs.conform.traces.play import play
-from refjs.conform.traces.setup import PASSWORD, Account, Limits, Setup, password_login
+from refjs.conform.traces.setup import PASSWORD, Account, Limits, Setup, User, password_login
 from refjs.conform.traces.trace import Restart, Trace
 
 if TYPE_CHECKING:
@@ -114,8 +114,17 @@ def _account(setup: Setup, account: Account) -> Json:
     ]
     limits = {_CONFIG_NAMES.get(name, name): value for name, value in msgspec.to_builtins(account.limits or {}).items()}
     jetstream = account.limits is not None and (limits or "enabled")
-    users = [{"user": account.name, "password": PASSWORD}]
-    return _given({"users": users, "jetstream": jetstream, "exports": exports, "imports": imports})
+    users = [{"user": account.name, "password": PASSWORD}, *(_user(account, user) for user in account.users)]
+    given = {"users": users, "jetstream": jetstream, "exports": exports, "imports": imports}
+    return _given({**given, "limits": account.client_limits()})
+
+
+def _user(account: Account, user: User) -> Json:
+    permissions = {
+        "publish": _given({"allow": [*user.allow_publish], "deny": [*user.deny_publish]}),
+        "subscribe": _given({"allow": [*user.allow_subscribe], "deny": [*user.deny_subscribe]}),
+    }
+    return _given({"user": account.name_of(user), "password": PASSWORD, "permissions": _given(permissions)})
 
 
 def _account_jwt(account: Account) -> str:

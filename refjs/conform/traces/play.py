@@ -81,9 +81,9 @@ def _connection(player: str, key: str) -> str:
 
 
 def _dial(link: Link, name: str, player: Player, key: str, login: Login) -> None:
-    conn, account = _connection(name, key), player.account_of(key)
+    conn, user = _connection(name, key), player.setup.user_of(player.account_of(key), key.partition("/")[2])
     link.open(conn)
-    link.send(conn, player.greeting(login(player.setup, account) if account else link.credentials(conn), key))
+    link.send(conn, player.greeting(login(player.setup, user) if user else link.credentials(conn), key))
 
 
 def hang_up(link: Link, name: str, player: Player) -> None:

@@ -17,6 +17,7 @@ from refjs.engine.server_quota import JetStreamBounds
 
 PASSWORD: Final = "oracle"  # noqa: S105 (for temporary users of a temporary server on the loopback interface)
 _MARK: Final = "%"
+_CLIENT_LIMITS: Final = ("max_connections", "max_subscriptions", "max_payload")
 
 
 class _Record(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -48,14 +49,45 @@ class Import(_Record, frozen=True, kw_only=True):
 
 
 @final
+class User(_Record, frozen=True, kw_only=True):
+    """The user with which the further client ``client`` logs in. An empty allow list allows every subject."""
+
+    client: str
+    allow_publish: tuple[str, ...] = ()
+    deny_publish: tuple[str, ...] = ()
+    allow_subscribe: tuple[str, ...] = ()
+    deny_subscribe: tuple[str, ...] = ()
+
+    def rules(self) -> Mapping[str, tuple[str, ...]]:
+        """Return the lists that are not empty, by the names of their fields."""
+        return {name: value for name, value in asdict(self).items() if name != "client" and value}
+
+
+@final
 class Account(_Record, frozen=True, kw_only=True):
-    """An account with one user. If ``limits`` is None, the account has no JetStream."""
+    """An account with an unrestricted user of the same name. If ``limits`` is None, the account has no JetStream."""
 
     name: str
     limits: Limits | None = Limits()
     tier: str = ""
     """The replication tier to which the limits apply, such as ``R1``. A tier needs operator mode."""
     imports: tuple[Import, ...] = ()
+    users: tuple[User, ...] = ()
+    max_connections: int = -1
+    max_subscriptions: int = -1
+    max_payload: int = -1
+
+    def __post_init__(self) -> None:
+        if self.tier and (self.users or self.client_limits()):
+            raise ValueError("an account with a tier cannot have users or limits for its clients")
+
+    def client_limits(self) -> dict[str, int]:
+        """Return the limits for the account's clients that are set."""
+        return {name: value for name in _CLIENT_LIMITS if (value := getattr(self, name)) >= 0}
+
+    def name_of(self, user: User) -> str:
+        """Return the name with which ``user`` logs in."""
+        return f"{self.name}-{user.client}"
 
 
 @final
@@ -85,8 +117,20 @@ class Setup(_Record, frozen=True, kw_only=True):
             subject, to = (text.replace(_MARK, prefix) for text in (each.subject, each.to))
             return replace(each, account=prefix + each.account, subject=subject, to=to)
 
-        accounts = (replace(a, name=prefix + a.name, imports=tuple(map(fill, a.imports))) for a in self.accounts)
+        def fill_user(user: User) -> User:
+            rules = {name: tuple(each.replace(_MARK, prefix) for each in rule) for name, rule in user.rules().items()}
+            return User(client=user.client, **rules)
+
+        accounts = (
+            replace(a, name=prefix + a.name, imports=tuple(map(fill, a.imports)), users=tuple(map(fill_user, a.users)))
+            for a in self.accounts
+        )
         return replace(self, accounts=tuple(accounts))
+
+    def user_of(self, account: str, client: str) -> str:
+        """Return the name of the user with which a client logs in to ``account``."""
+        own = (each for each in self.accounts if each.name == account)
+        return next((each.name_of(user) for each in own for user in each.users if user.client == client), account)
 
     def shared(self) -> Setup:
         """Return the part that must be equal for traces to share a server. One placeholder stands for all accounts."""
@@ -107,6 +151,8 @@ class Setup(_Record, frozen=True, kw_only=True):
         used = {
             "accounts": self.accounts and not self.has_tiers,
             "tiered limits": self.has_tiers,
+            "permissions": any(account.users for account in self.accounts),
+            "limits for clients": any(account.client_limits() for account in self.accounts),
             "encryption": self.key,
             "server limits": self.max_ack_pending or self.max_request_batch,
             "a sync interval": self.sync_interval,
@@ -120,6 +166,9 @@ class Setup(_Record, frozen=True, kw_only=True):
             limits = msgspec.to_builtins(account.limits)
             details = ["no JetStream"] if limits is None else [f"{name} {value}" for name, value in limits.items()]
             details += [f"tier {account.tier}"] if account.tier else []
+            details += [f"{name} {value}" for name, value in account.client_limits().items()]
+            for user in account.users:
+                details += [f"{name} {list(rule)} for client {user.client}" for name, rule in user.rules().items()]
             for each in account.imports:
                 local = f" as {each.to}" if each.to else ""
                 details.append(f"imports the {each.kind} {each.subject} from {each.account}{local}")
@@ -136,7 +185,7 @@ def merged(setups: Sequence[Setup]) -> Setup:
 
 
 def password_login(_setup: Setup, account: str) -> Mapping[str, str]:
-    """Return the CONNECT fields that log in to an account with a password."""
+    """Return the CONNECT fields that log in to an account, or as one of its users, with a password."""
     return {"user": account, "pass": PASSWORD}
 
 
@@ -156,7 +205,8 @@ def _account(setup: Setup, account: Account) -> config.AccountConfig:
     imports = [(each.kind, (each.account, each.subject, each.to)) for each in account.imports]
     return config.AccountConfig(
         account.name,
-        users=(config.UserConfig(account.name, PASSWORD),),
+        users=(config.UserConfig(account.name, PASSWORD), *(_user(account, user) for user in account.users)),
+        limits=config.AccountLimits(**account.client_limits()),
         stream_exports=tuple(config.StreamExport(subject, tuple(users)) for subject, users in streams),
         service_exports=tuple(
             config.ServiceExport(subject, tuple(users), config.ResponseType.STREAM) for subject, users in services
@@ -166,3 +216,9 @@ def _account(setup: Setup, account: Account) -> config.AccountConfig:
         jetstream=config.JetStreamLimits(0, 0, 0, 0, 0, 0, 0) if account.tier else limits,
         jetstream_tiers=((account.tier, limits),) if account.tier and limits else (),
     )
+
+
+def _user(account: Account, user: User) -> config.UserConfig:
+    publish = config.SubjectRule(user.allow_publish or None, user.deny_publish)
+    subscribe = config.SubjectRule(user.allow_subscribe or None, user.deny_subscribe)
+    return config.UserConfig(account.name_of(user), PASSWORD, permissions=config.Permissions(publish, subscribe))
