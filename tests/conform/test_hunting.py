@@ -14,7 +14,7 @@ from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import STREAMS, random_trace
 from refjs.conform.hunting.causes import Cause, Causes
 from refjs.conform.hunting.command import duration
-from refjs.conform.hunting.scheduler import Comparison, Scheduler
+from refjs.conform.hunting.scheduler import FAST, SLOWEST, UNTIMED, Comparison, Scheduler
 from refjs.conform.hunting.scripts import Need, RandomCases, generated, need_of
 from refjs.conform.hunting.triage import Triage
 from refjs.conform.hunting.verdicts import Operated, portions
@@ -34,11 +34,11 @@ class BetweenReleases(Comparison):
         self._begun: dict[str, Trace] = {}
         self.closed = False
 
-    def has_room(self) -> bool:
+    def has_room(self, speed: int = FAST) -> bool:
         return len(self._begun) < 20
 
     def begin(self, trace: Trace, speed: int) -> str:
-        assert speed in (0, 1, 2)
+        assert UNTIMED <= speed <= SLOWEST
         self._begun[str(id(trace))] = trace
         return str(id(trace))
 

@@ -4,6 +4,9 @@ from __future__ import annotations
 
 import re
 
+import pytest
+
+from refjs.conform import releases
 from refjs.conform.hunting import known_bugs
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.compare import Mismatch
@@ -15,7 +18,7 @@ def _accepted_ttl(ttl: str) -> Finding:
     builder.create(allow_msg_ttl=True)
     lane = builder.publish("%.a", headers={"Nats-TTL": ttl})
     mismatch = Mismatch(lane, "[0].json", {"error": {"err_code": 10165}}, {"seq": 1})
-    return Finding(builder.trace(), mismatch, {}, {}, from_nats_server=True)
+    return Finding(builder.trace(), mismatch, {}, {}, nats_release="2.15.4")
 
 
 def test_a_known_bug_is_recognised_only_on_nats_server() -> None:
@@ -24,13 +27,35 @@ def test_a_known_bug_is_recognised_only_on_nats_server() -> None:
     bug = known_bugs.match(finding)
     assert bug is not None
     assert bug.id == "header-overflow"
-    assert known_bugs.match(finding._replace(from_nats_server=False)) is None
+    assert known_bugs.match(finding._replace(nats_release="")) is None
     assert known_bugs.match(_accepted_ttl("x")) is None
 
 
 def test_every_known_bug_has_its_own_id_and_needs_certain_steps() -> None:
     """A pattern that matches any step would hide new bugs."""
-    bugs = known_bugs.read()
+    bugs = [*known_bugs.read(), *known_bugs.read(known_bugs.FIXED_FILE)]
     assert len({bug.id for bug in bugs}) == len(bugs)
     for bug in bugs:
         assert not any(re.search(pattern, "") for steps in bug.steps for pattern in (*steps, bug.shows)), bug.id
+
+
+def _purged_to_one(release: str) -> Finding:
+    builder = TraceBuilder()
+    builder.create(storage="file")
+    builder.publish("%.a")
+    lane = builder.ask("STREAM.PURGE.%S", {"seq": 1})
+    return Finding(builder.trace(), Mismatch(lane, "[0].json.purged", 0, 1), {}, {}, nats_release=release)
+
+
+@pytest.mark.parametrize(("release", "is_known"), [("2.12.0", True), ("2.14.1", True), ("2.14.2", False), ("9", False)])
+def test_a_fixed_bug_is_recognised_only_on_the_releases_that_have_it(release: str, *, is_known: bool) -> None:
+    """If a later release showed the bug again, it would be a new finding. So is a trace that was not shrunk."""
+    bug = known_bugs.match(_purged_to_one(release), is_shrunk=True)
+    assert (bug and bug.id) == ("purge-to-one" if is_known else None)
+    assert known_bugs.match(_purged_to_one(release)) is None
+
+
+def test_every_vector_that_a_measured_release_fails_belongs_to_one_fixed_bug() -> None:
+    """The share of the bugs that a hunt finds would be too high if the list lacked some."""
+    listed = [vector for bug in known_bugs.read(known_bugs.FIXED_FILE) for vector in bug.vectors]
+    assert sorted(listed) == sorted({*releases.defects_of("2.12.0"), *releases.defects_of("2.14.0")})

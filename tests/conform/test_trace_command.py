@@ -14,7 +14,7 @@ from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import ANY_SERVER, random_trace
 from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
-from refjs.conform.hunting.scheduler import SLOWEST, Comparison
+from refjs.conform.hunting.scheduler import FAST, SLOWEST, Comparison
 from refjs.conform.hunting.symptoms import features
 from refjs.conform.traces import trace
 from refjs.conform.traces.builder import TraceBuilder
@@ -33,7 +33,7 @@ class _Server(Comparison):
         self._behaviour = behaviour
         self._begun: list[tuple[Trace, int]] = []
 
-    def has_room(self) -> bool:
+    def has_room(self, speed: int = FAST) -> bool:
         return not self._begun
 
     def begin(self, trace: Trace, speed: int) -> str:

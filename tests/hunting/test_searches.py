@@ -112,6 +112,16 @@ def test_what_ends_a_server_is_told_by_its_last_steps() -> None:
     assert [step.subject for step in found.steps if isinstance(step, Request)] == ["$JS.API.INFO"]
 
 
+def test_a_trace_that_crashes_a_server_loses_its_needless_steps_and_fields() -> None:
+    """The hunt skips only the traces that have all features of the result, so each extra one costs another crash."""
+    info = Request(at=5_000, lane="a", subject="$JS.API.INFO", json={"a": 1})
+    steps: list[Step] = [Request(at=0, subject="a"), Restart(at=1), info]
+    with OwnedServer(f"{sys.executable} -m tests.hunting.ending_server {{port}}") as server:
+        found = find_fatal(server, [Trace(steps=steps, end=9_000)], lambda: False)
+    assert found is not None
+    assert [(step.subject, step.json) for step in found.steps] == [("$JS.API.INFO", {})]
+
+
 def test_what_ends_a_server_is_found_behind_a_restart_and_on_a_damaged_store() -> None:
     """A trace may restart the server itself, and the server may not come back on what it has stored."""
     steps: list[Step] = [Restart(at=0, takes=1, kill=True), Request(at=1, lane="a", subject="$JS.API.INFO")]

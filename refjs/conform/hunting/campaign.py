@@ -131,7 +131,9 @@ class Campaign:
                     )
                 return
             with get_context("spawn").Pool(jobs, _prepare_worker) as pool:
-                results = pool.imap(partial(_check_in_worker, target, self._source), batches)
+                results = pool.imap(
+                    partial(_check_in_worker, target, self._source, recognises=self._recognises), batches
+                )
                 for batch, findings in zip(batches, results, strict=True):
                     for number in batch:
                         report(number, findings.get(number))
@@ -150,7 +152,9 @@ def _prepare_worker() -> None:
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
 
 
-def _check_in_worker(target: Target, source: Source, numbers: Sequence[int]) -> dict[int, Finding | None]:
+def _check_in_worker(
+    target: Target, source: Source, numbers: Sequence[int], *, recognises: bool
+) -> dict[int, Finding | None]:
     findings: dict[int, Finding | None] = {}
-    check(target, {number: source(number) for number in numbers}, findings.__setitem__, recognises=True)
+    check(target, {number: source(number) for number in numbers}, findings.__setitem__, recognises=recognises)
     return findings

@@ -43,16 +43,23 @@ class Causes:
 
     def __init__(self) -> None:
         self._all: list[Cause] = []
+        self._of_others: list[Cause] = []
         self.unexamined = 0
         """The number of differences that were dropped without being shrunk or attributed to a known one."""
 
     def __iter__(self) -> Iterator[Cause]:
         return iter(self._all)
 
+    def learn(self, finding: Finding) -> Cause:
+        """Record a difference that another search has shrunk and reported."""
+        self._of_others.append(Cause(finding))
+        return self._of_others[-1]
+
     def find(self, finding: Finding) -> Cause | None:
         """Return the known difference that ``finding`` repeats, or None if it is new."""
         symptom, parts = symptom_of(finding), features(finding.trace.steps)
-        return next((cause for cause in self._all if cause.symptom == symptom and cause.parts <= parts), None)
+        causes = (*self._all, *self._of_others)
+        return next((cause for cause in causes if cause.symptom == symptom and cause.parts <= parts), None)
 
     def explain(self, finding: Finding) -> Cause | None:
         """Return the same as ``find``, and count the repetition."""

@@ -46,7 +46,7 @@ def check(
         if recognises and finding is not None and not finding.inconclusive and known_bugs.match(finding):
             small = yield from shrink(cut(finding))
             finding = finding._replace(inconclusive=True) if small is None else small
-            bug = None if small is None else known_bugs.match(small)
+            bug = None if small is None else known_bugs.match(small, is_shrunk=True)
             finding = finding if bug is None else finding._replace(known=bug.id)
         if finding is not None and not finding.known:
             findings[key] = finding

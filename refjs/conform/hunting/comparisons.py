@@ -15,7 +15,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple, TypeAlias, final
 
-from refjs.conform.hunting.scheduler import FAST, Comparison
+from refjs.conform.hunting.scheduler import FAST, UNTIMED, Comparison
 from refjs.conform.hunting.scripts import Need
 from refjs.conform.link import SocketLink, TargetError
 from refjs.conform.owned import OwnedServer, setups
@@ -111,9 +111,9 @@ class Target(NamedTuple):
     def comparison(self, need: Need) -> Comparison:
         """Return a new ``Comparison`` for traces that need restarts, real time or neither, as ``need`` says."""
         if need is Need.RESTARTS:
-            return Interrupted(self)
+            return _WithUntimed(self, Interrupted(self))
         if need is Need.TIME:
-            return InTime(self, self.at_first, max(_FEWEST, self.at_first // 2))
+            return _WithUntimed(self, InTime(self, self.at_first, max(_FEWEST, self.at_first // 2)))
         return InSteps(self, InSteps.at_once, _FEWEST)
 
 
@@ -200,7 +200,11 @@ class _Concurrent(Comparison):
     def _was_slow(self, recording: Recording) -> bool:
         """Return whether the timing of a finished trace shows that the machine is overloaded."""
 
-    def has_room(self) -> bool:
+    def is_playing(self) -> bool:
+        """Return whether a trace has started and not ended."""
+        return bool(self._tries)
+
+    def has_room(self, speed: int = FAST) -> bool:
         return self._begun < _AT_A_TURN and len(self._stage) < self._room
 
     def _adapt(self, recording: Recording) -> None:
@@ -216,7 +220,7 @@ class _Concurrent(Comparison):
             self._room = min(self.at_once, self._room + (1 / self._room if self._was_ever_slow else 1))
 
     def begin(self, trace: Trace, speed: int) -> str:
-        return self._try("", trace, speed, 1)
+        return self._try("", trace, max(speed, FAST), 1)
 
     def _try(self, first: str, trace: Trace, speed: int, number: int) -> str:
         self._begun += 1
@@ -284,7 +288,7 @@ class InSteps(_Concurrent):
             if not found:
                 return None
             is_late = is_outlived(trace, recording, found[0].lane)
-            return Finding(trace, found[0], expected, actual, is_late, found[1:], recording.from_nats_server)
+            return Finding(trace, found[0], expected, actual, is_late, found[1:], recording.nats_release)
 
         return Pace(trace, _new_prefix(), ours, _PATIENCE[speed]), evaluate
 
@@ -343,8 +347,8 @@ class Interrupted(Comparison):
         self._next: dict[str, tuple[Trace, int]] = {}
         self._batches = 0
 
-    def has_room(self) -> bool:
-        return len(self._next) < _WAITING
+    def has_room(self, speed: int = FAST) -> bool:
+        return speed != FAST or len(self._next) < _WAITING
 
     def begin(self, trace: Trace, speed: int) -> str:
         prefix = _new_prefix()
@@ -353,7 +357,8 @@ class Interrupted(Comparison):
 
     def turn(self) -> Mapping[str, Finding | None]:
         target = self._target
-        batch = {prefix: self._next.pop(prefix) for prefix in self._choose()}
+        chosen = {prefix: self._next.pop(prefix) for prefix in self._choose()}
+        batch = {prefix: (trace, max(speed, FAST)) for prefix, (trace, speed) in chosen.items()}
         slower = [stretched(trace, target.factors[speed]) for trace, speed in batch.values()]
         link = SocketLink(target.url)
         try:
@@ -371,20 +376,27 @@ class Interrupted(Comparison):
     def _choose(self) -> list[str]:
         """Return the prefixes of the traces in the next batch. Their restart sequences must begin in the same way.
 
-        A confirmation goes first, or else the quickest trace, so that shrinking does not wait for long new traces.
-        Others of a similar duration join it. Every few batches, the trace that has waited longest goes first instead.
+        Shrinking goes first, and then confirming. Among equals the quickest trace leads, and others of a similar
+        duration join it. New traces join no batch that shrinks, because comparing them would delay its next round. At
+        regular intervals a confirmation goes first instead, or the trace that has waited longest.
         """
-        durations = {prefix: trace.end * self._target.factors[speed] for prefix, (trace, speed) in self._next.items()}
+        speeds = {prefix: speed for prefix, (_, speed) in self._next.items()}
+        factors = self._target.factors
+        durations = {prefix: trace.end * factors[max(speed, FAST)] for prefix, (trace, speed) in self._next.items()}
         self._batches += 1
-        leader = next(iter(durations))
-        if self._batches % _OVERTAKEN:
-            leader = min(durations, key=lambda prefix: (self._next[prefix][1] == FAST, durations[prefix]))
+        turn, leader = self._batches % _OVERTAKEN, next(iter(durations))
+        if turn:
+            confirms = turn == _OVERTAKEN // 2
+            leader = min(
+                speeds, key=lambda each: (speeds[each] == FAST, (speeds[each] > FAST) != confirms, durations[each])
+            )
         first, limit = self._next[leader][0], 2 * durations[leader]
         longest, is_configured = restarts_of(first), bool(setups_of(first))
         chosen = [leader]
         for prefix, (trace, _) in self._next.items():
             own = restarts_of(trace)
             fits = own[: len(longest)] == longest[: len(own)] and bool(setups_of(trace)) == is_configured
+            fits = fits and (speeds[leader] >= FAST or speeds[prefix] != FAST)
             if fits and prefix != leader and durations[prefix] <= limit and len(chosen) < _SHARING:
                 chosen.append(prefix)
                 longest = max(longest, own, key=len)
@@ -392,3 +404,45 @@ class Interrupted(Comparison):
 
     def close(self) -> None:
         self._next.clear()
+
+
+@final
+class _WithUntimed(Comparison):
+    """Plays traces at the speed ``UNTIMED`` in lockstep, and leaves all others to a slower comparison."""
+
+    _MARK: Final = "untimed "
+
+    def __init__(self, target: Target, slow: InTime | Interrupted) -> None:
+        self._target = target
+        self._slow = slow
+        self._untimed: InSteps | None = None
+
+    def has_room(self, speed: int = FAST) -> bool:
+        if speed == UNTIMED:
+            return self._untimed is None or self._untimed.has_room(speed)
+        return self._slow.has_room(speed)
+
+    def begin(self, trace: Trace, speed: int) -> str:
+        if speed != UNTIMED:
+            return self._slow.begin(trace, speed)
+        if self._untimed is None:
+            self._untimed = InSteps(self._target, InSteps.at_once, _FEWEST)
+        return self._MARK + self._untimed.begin(trace, speed)
+
+    def turn(self) -> Mapping[str, Finding | None]:
+        restarts = isinstance(self._slow, Interrupted)
+        if self._untimed is not None and self._untimed.is_playing():
+            ended = {self._MARK + name: finding for name, finding in self._untimed.turn().items()}
+            return ended if restarts else {**ended, **self._slow.turn()}
+        if restarts:  # The streams must be deleted before the server restarts.
+            self._close_untimed()
+        return self._slow.turn()
+
+    def _close_untimed(self) -> None:
+        if self._untimed is not None:
+            self._untimed.close()
+            self._untimed = None
+
+    def close(self) -> None:
+        self._close_untimed()
+        self._slow.close()

@@ -4,27 +4,52 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import closing
+from typing import Final
+
+from msgspec.structs import replace
 
 from refjs.conform.hunting.comparisons import UNSTRETCHED, Target, check_alive
 from refjs.conform.hunting.scheduler import Batch, Scheduler, Task
 from refjs.conform.hunting.scripts import Need, need_of
+from refjs.conform.hunting.shrink import shrink_while
 from refjs.conform.link import TargetError
 from refjs.conform.owned import OwnedServer
-from refjs.conform.traces.trace import Trace, configures
+from refjs.conform.traces.trace import Restart, Trace, configures
+
+_PACE: Final = 3
+_SETTLE: Final = 40
+"""The ms between the steps of a hurried trace, and after its last step."""
 
 
 def find_fatal(server: OwnedServer, suspects: Sequence[Trace], is_over: Callable[[], bool]) -> Trace | None:
     """Return the smallest trace that crashes or hangs ``server``, or None if no such trace is found.
 
-    The server is running again when this function returns.
+    The traces are first tried without their pauses and restarts, because most crashes need neither. The server is
+    running again when this function returns.
     """
     _revive(server)
-    while len(suspects) > 1 and not is_over():
+    hurried = [_hurried(each) for each in suspects]
+    if hurried and not is_over() and _crashes(server, hurried, Need.TIME):
+        found = _bisect(hurried, lambda traces: not is_over() and _crashes(server, traces, Need.TIME))
+        if found is not None:
+            return found
+    return _bisect(suspects, lambda traces: not is_over() and _crashes(server, traces))
+
+
+def _hurried(trace: Trace) -> Trace:
+    kept = [step for step in trace.steps if configures(step) or not isinstance(step, Restart)]
+    steps = [replace(step, at=_PACE * position) for position, step in enumerate(kept)]
+    return Trace(steps=steps, end=_PACE * len(steps) + _SETTLE)
+
+
+def _bisect(suspects: Sequence[Trace], crashes: Callable[[Sequence[Trace]], bool]) -> Trace | None:
+    """Return the shrunk form of a suspect that crashes the server on its own."""
+    while len(suspects) > 1:
         half = len(suspects) // 2
-        suspects = suspects[:half] if _crashes(server, suspects[:half]) else suspects[half:]
-    if not suspects or is_over() or not _crashes(server, suspects):
+        suspects = suspects[:half] if crashes(suspects[:half]) else suspects[half:]
+    if not suspects or not crashes(suspects):
         return None
-    return _smallest(server, suspects[0], is_over)
+    return shrink_while(suspects[0], lambda trace: crashes([trace]))
 
 
 def _revive(server: OwnedServer) -> None:
@@ -38,31 +63,21 @@ def _revive(server: OwnedServer) -> None:
     server.reset()
 
 
-def _smallest(server: OwnedServer, trace: Trace, is_over: Callable[[], bool]) -> Trace:
-    """Remove every step that the crash does not depend on, starting with the last step."""
-    steps = list(trace.steps)
-    for step in reversed(trace.steps):
-        left = [each for each in steps if each is not step]
-        if not is_over() and left and not configures(step) and _crashes(server, [Trace(steps=left, end=trace.end)]):
-            steps = left
-    return Trace(steps=steps, end=trace.end)
-
-
-def play_together(target: Target, traces: Sequence[Trace]) -> None:
+def play_together(target: Target, traces: Sequence[Trace], least: Need = Need.NOTHING) -> None:
     """Play ``traces`` concurrently and ignore any differences. Raise ``TargetError`` if the server fails meanwhile."""
 
     def play_once() -> Task[None]:
         yield Batch(traces)
 
     target = target._replace(factors=UNSTRETCHED, at_first=len(traces))
-    with closing(Scheduler(target.comparison(max(map(need_of, traces), key=list(Need).index)))) as scheduler:
+    with closing(Scheduler(target.comparison(max((least, *map(need_of, traces)), key=list(Need).index)))) as scheduler:
         scheduler.run(iter([play_once()]))
 
 
-def _crashes(server: OwnedServer, traces: Sequence[Trace]) -> bool:
+def _crashes(server: OwnedServer, traces: Sequence[Trace], least: Need = Need.NOTHING) -> bool:
     """Play ``traces`` and return whether the server crashed or hung. A failed server is restarted."""
     try:
-        play_together(Target(server.target).owning(server), traces)
+        play_together(Target(server.target).owning(server), traces, least)
         check_alive(server.target)
     except TargetError:
         _revive(server)

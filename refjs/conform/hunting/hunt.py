@@ -6,13 +6,17 @@ without timers, one with timers and three with restarts.
 
 from __future__ import annotations
 
+import os
+import pickle
 import time
 from collections import Counter
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from dataclasses import field
 from multiprocessing import get_context
 from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
+from select import select
 from typing import Final, final
 
 from msgspec.structs import replace
@@ -45,6 +49,14 @@ from refjs.lazy_dataclass import dataclass
 _SPAWN: Final = get_context("spawn")
 _LEAST: Final = 5.0
 """The minimum time in seconds to search for bugs, even if the test vectors have used up the time budget."""
+_TIMED_SHARE: Final = 0.12
+_RESTART_SHARE: Final = 0.07
+"""The share of the machine's CPU time for the search with timers, and for each search with restarts.
+
+Their traces cost several times as much as the others, and become inconclusive if the machine is overloaded.
+"""
+_NEWS_MAX: Final = 2_000
+"""The number of bytes that fit into any pipe that is ready for writing."""
 _GRACE: Final = 20.0
 """A search process is terminated if it overruns its deadline by this number of seconds."""
 
@@ -73,6 +85,8 @@ class Hunt:
     results: Results = field(default_factory=Results)
     deviations: list[Deviation] = field(default_factory=list)
     """The findings so far."""
+    differences: list[Finding] = field(default_factory=list)
+    """Every confirmed difference in a trace, before known bugs are recognised and the others are grouped."""
     played: int = 0
     random: int = 0
     """The number of random traces. ``played`` also counts generated cases and the runs that confirm and shrink."""
@@ -151,10 +165,10 @@ class Hunt:
     def _search_at_once(self, searches: dict[Connection, BaseProcess], operated: Operated, end: float) -> None:
         """Run all search processes in parallel, each on its own server if there is a start command."""
         self._begin(searches, Need.NOTHING, end)
-        self._begin(searches, Need.TIME, end)
+        self._begin(searches, Need.TIME, end, share=_TIMED_SHARE)
         if self.command:
             for part in (Part.STOPS, Part.KILLS, Part.SETUPS):
-                self._begin(searches, Need.RESTARTS, end, part)
+                self._begin(searches, Need.RESTARTS, end, part, _RESTART_SHARE)
             while len(operated) and time.monotonic() < end:
                 began = time.monotonic()
                 self._check_operated(operated)
@@ -226,18 +240,21 @@ class Hunt:
         """Return the number of seconds since the hunt started."""
         return round(time.monotonic() - self._began, 1)
 
-    def _begin(self, searches: dict[Connection, BaseProcess], need: Need, end: float, part: Part = Part.ALL) -> None:
+    def _begin(
+        self, searches: dict[Connection, BaseProcess], need: Need, end: float, part: Part = Part.ALL, share: float = 1
+    ) -> None:
         """Start a search in a child process, which sends its findings through a pipe until the time ``end``."""
         if self._selection.is_empty or (need is not Need.NOTHING and not self._selection.has_streams):
             return
         if self._location == IN_PROCESS:  # Traces get their expected replies from that same server.
             return
-        ours, theirs = _SPAWN.Pipe(duplex=False)
+        ours, theirs = _SPAWN.Pipe()
         seconds = end - time.monotonic()
         task = Search(
             need, self._location, self.command, self.release, self.seed, seconds, self._selection, self.strict, part
         )
-        process = _SPAWN.Process(target=search, args=(task._replace(random_only=self.random_only), theirs))
+        task = task._replace(random_only=self.random_only, cores=share * (os.cpu_count() or 1))
+        process = _SPAWN.Process(target=search, args=(task, theirs))
         process.start()
         theirs.close()
         searches[ours], self._running[ours] = process, need
@@ -256,6 +273,7 @@ class Hunt:
                     self._note_exit(connection, searches.pop(connection))
                 else:
                     self._take(connection, message)
+                    _share(message, [each for each in self._running if each is not connection])
 
     def _note_exit(self, connection: Connection, process: BaseProcess) -> None:
         process.join()
@@ -273,6 +291,7 @@ class Hunt:
             case Untried():
                 self.results.untried.append(message.text)
             case Caught(need, finding, case, minimal):
+                self.differences.append(finding)
                 self._caught.setdefault(connection, []).append(finding.trace)
                 with recorded(self.results.errors, "describing a difference"):
                     self._note_difference(finding, failures.of_trace(finding, case, needs=need.value, minimal=minimal))
@@ -284,7 +303,7 @@ class Hunt:
                 self._note_done(message, self._caught.pop(connection, []))
 
     def _note_difference(self, finding: Finding, found: Sequence[Deviation]) -> None:
-        bug = known_bugs.match(finding)
+        bug = known_bugs.match(finding, is_shrunk=found[0].minimal)
         if bug is None:
             self._of_traces += found
             self._regroup()
@@ -316,3 +335,16 @@ class Hunt:
         if done.unexamined:
             traces = f"{counted(done.unexamined, 'more trace')} {kind}"
             self.results.untried.append(f"The hunt did not look for the cause of {traces} that had a reported symptom.")
+
+
+def _share(message: Message, others: Sequence[Connection]) -> None:
+    """Tell the other searches about a shrunk difference or a crash, so that they do not examine it again."""
+    news: Finding | Trace | None = message.trace if isinstance(message, Fatal) else None
+    if isinstance(message, Caught) and message.minimal:
+        news = message.finding._replace(ours={}, theirs={}, later=())
+    if news is None or len(data := pickle.dumps(news)) > _NEWS_MAX:
+        return
+    # A busy search may not read for a long time, and must not block this process.
+    for connection in select([], others, [], 0)[1] if os.name == "posix" else ():
+        with suppress(OSError):
+            connection.send_bytes(data)

@@ -1,7 +1,8 @@
 """Recognises the known bugs of nats-server in shrunk traces.
 
-``known_bugs.toml`` describes each bug by the steps that trigger it and by the differences that it causes. The generator
-does not avoid these bugs, because another server may have a new bug in the same place.
+``known_bugs.toml`` describes each bug by the steps that trigger it and by the differences that it causes.
+``fixed_bugs.toml`` does the same for the bugs of earlier releases. The generator does not avoid any of these bugs,
+because another server may have a new bug in the same place.
 """
 
 from __future__ import annotations
@@ -13,43 +14,60 @@ from typing import Final, final
 
 import msgspec
 
+from refjs.conform import releases
 from refjs.conform.hunting.symptoms import name_of, symptom_of
 from refjs.conform.traces.run import Finding
-from refjs.conform.traces.trace import Step
+from refjs.conform.traces.trace import Step, Trace
 
 FILE: Final = Path(__file__).with_suffix(".toml")
+FIXED_FILE: Final = FILE.with_name("fixed_bugs.toml")
 
 
 @final
 class KnownBug(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    """A way in which the newest nats-server differs from refjs. The file's header explains the fields."""
+    """A way in which nats-server differs from refjs. The headers of the files explain the fields."""
 
     id: str
     title: str
-    steps: list[list[str]]
-    shows: str
+    steps: list[list[str]] = []
+    shows: str = ""
     intended: bool = False
+    vectors: list[str] = []
 
     def describe(self) -> str:
         """Return the sentence with which a report lists the difference."""
         return f"{self.title} ({self.id}{', an intended difference' * self.intended})"
 
+    def explains(self, trace: Trace, symptom: str) -> bool:
+        """Return whether the bug can cause ``symptom`` in ``trace``."""
+        if not re.search(self.shows, symptom):
+            return False
+        lines = [line_of(step) for step in trace.steps]
+        return any(_occur_in_order(patterns, lines) for patterns in self.steps)
+
 
 @cache
-def read() -> list[KnownBug]:
-    """Return the known bugs, in the order in which they are tried."""
-    return msgspec.toml.decode(FILE.read_bytes(), type=dict[str, list[KnownBug]])["bug"]
+def read(path: Path = FILE) -> list[KnownBug]:
+    """Return the bugs in a file, in the order in which they are tried."""
+    return msgspec.toml.decode(path.read_bytes(), type=dict[str, list[KnownBug]])["bug"]
 
 
-def match(finding: Finding) -> KnownBug | None:
-    """Return the first known bug that explains a difference, or None if the server is not nats-server."""
-    if not finding.from_nats_server:
+@cache
+def fixed_after(release: str) -> list[KnownBug]:
+    """Return the bugs that ``release`` has and that a later release has fixed."""
+    return [bug for bug in read(FIXED_FILE) if any(releases.last_failing(each, release) for each in bug.vectors)]
+
+
+def match(finding: Finding, *, is_shrunk: bool = False) -> KnownBug | None:
+    """Return the first known bug that explains a difference, or None if the server is not nats-server.
+
+    The bugs that later releases have fixed are tried only for a shrunk trace. They are so many that one of them would
+    match most long traces by chance.
+    """
+    if not finding.nats_release:
         return None
-    symptom, lines = " ".join(symptom_of(finding)), [line_of(step) for step in finding.trace.steps]
-    for bug in read():
-        if re.search(bug.shows, symptom) and any(_occur_in_order(patterns, lines) for patterns in bug.steps):
-            return bug
-    return None
+    bugs, symptom = [*fixed_after(finding.nats_release) * is_shrunk, *read()], " ".join(symptom_of(finding))
+    return next((bug for bug in bugs if bug.explains(finding.trace, symptom)), None)
 
 
 def line_of(step: Step) -> str:

@@ -7,6 +7,7 @@ most of its time waiting.
 
 from __future__ import annotations
 
+import time
 from collections import deque
 from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple, Protocol, TypeAlias, TypeVar, final
@@ -15,13 +16,18 @@ from refjs.conform.hunting.symptoms import Symptom, features, symptom_of
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
 
+UNTIMED: Final = -2
+URGENT: Final = -1
 FAST: Final = 0
 SLOWER: Final = 1
 SLOWEST: Final = 2
 """The speeds at which a trace is played.
 
-At a slower speed, the result depends less on the server's internal scheduling.
+At a slower speed, the result depends less on the server's internal scheduling. Shrinking takes many rounds, so it has
+two speeds of its own. ``URGENT`` is like ``FAST``, but does not wait for new traces. ``UNTIMED`` also ignores the times
+of the steps.
 """
+_PAUSE: Final = 0.05
 
 
 class Batch(NamedTuple):
@@ -38,8 +44,8 @@ Task: TypeAlias = Generator[Batch, Sequence[Finding | None], _Result]
 class Comparison(Protocol):
     """Plays traces concurrently on a server and compares the server's replies with the replies of refjs."""
 
-    def has_room(self) -> bool:
-        """Return whether another trace may start."""
+    def has_room(self, speed: int = FAST) -> bool:
+        """Return whether another trace may start at ``speed``."""
 
     def begin(self, trace: Trace, speed: int) -> str:
         """Start playing a trace, and return the key that identifies the trace in the results of ``turn()``."""
@@ -92,18 +98,30 @@ class Scheduler:
         A later trace is skipped if it uses everything that one of the crashing traces used.
         """
 
-    def run(self, tasks: Iterator[Task[None]], is_over: Callable[[], bool] = lambda: False) -> None:
-        """Run ``tasks`` until all have finished or ``is_over`` returns True."""
+    def run(
+        self,
+        tasks: Iterator[Task[None]],
+        is_over: Callable[[], bool] = lambda: False,
+        must_wait: Callable[[], bool] = lambda: False,
+    ) -> None:
+        """Run ``tasks`` until all have finished or ``is_over`` returns True. No task starts while ``must_wait``."""
+        has_more = True
         while not is_over():
-            while self._comparison.has_room():
+            while self._comparison.has_room(self._waiting[0][0].batch.speed if self._waiting else FAST):
                 if self._waiting:
                     self._begin(*self._waiting.popleft())
+                elif must_wait():
+                    break
                 elif (task := next(tasks, None)) is not None:
                     self.resume(task)
                 else:
+                    has_more = False
                     break
             if not self._playing:
-                return
+                if not has_more:
+                    return
+                time.sleep(_PAUSE)
+                continue
             for name, finding in self._comparison.turn().items():
                 self.played += 1
                 self._record(*self._playing.pop(name), finding)
@@ -117,7 +135,7 @@ class Scheduler:
             job = _Job(task, next(task) if findings is None else task.send(findings))
         except StopIteration:
             return
-        # A slower run confirms a difference, which goes before shrinking and before new traces.
+        # Confirming and shrinking go before new traces.
         queue = self._waiting.extend if job.batch.speed == FAST else self._waiting.extendleft
         queue((job, index) for index in range(len(job.batch.traces)))
 
@@ -138,8 +156,12 @@ class Scheduler:
             for job, index in playing:
                 self._record(job, index, None)
         else:
-            self._fatal.append(features(fatal.steps))
+            self.avoid(fatal)
             self._waiting += playing
+
+    def avoid(self, fatal: Trace) -> None:
+        """Skip the traces that resemble one that has crashed the server."""
+        self._fatal.append(features(fatal.steps))
 
     def close(self) -> None:
         """Abort the running traces and delete their streams."""
@@ -147,7 +169,7 @@ class Scheduler:
 
     def _begin(self, job: _Job, index: int) -> None:
         trace = job.batch.traces[index]
-        if any(parts <= features(trace.steps) for parts in self._fatal):
+        if self._fatal and any(map(features(trace.steps).issuperset, self._fatal)):
             self._record(job, index, None)
         else:
             self._playing[self._comparison.begin(trace, job.batch.speed)] = (job, index)

@@ -7,7 +7,7 @@ import signal
 import sys
 import time
 from collections import Counter, deque
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from functools import cache, partial
 from itertools import islice, takewhile
@@ -40,6 +40,8 @@ _RANDOM_STEPS: Final = 2
 """The number of random steps for each step of a generated case. Vectors also take time, so this is more than one."""
 _TIMED_AT_FIRST: Final = 64
 """The number of timed traces that start together. A random trace waits for much longer than a generated case."""
+_HEAD_START: Final = 10.0
+"""The CPU seconds that do not count towards a search's share. It needs several to build its generated cases."""
 _WITH_ACCOUNTS: Final = Setup(accounts=(Account(name="A"),))
 
 
@@ -60,6 +62,8 @@ class Search(NamedTuple):
     strict: bool = False
     part: Part = Part.ALL
     random_only: bool = False
+    cores: float = 1.0
+    """The share of a core above which the search starts no new traces."""
 
 
 class Caught(NamedTuple):
@@ -119,18 +123,30 @@ Message: TypeAlias = Caught | Fatal | Stopped | Untried | Done | InternalError
 
 
 def search(task: Search, out: Connection) -> None:
-    """Search for bugs, and send the results to the parent process through the pipe ``out``."""
+    """Search for bugs, and send the results to the parent process through the pipe ``out``.
+
+    The parent sends back the shrunk differences and the crashing traces of the other searches.
+    """
+
+    def receive() -> Iterator[Finding | Trace]:
+        with suppress(EOFError, OSError):
+            while out.poll():
+                yield out.recv()
+
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # The parent process handles Ctrl-C and stops the searches.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit())
-    with suppress(BrokenPipeError):  # The parent has stopped listening.
-        Searcher(task, out.send).run()
+    with suppress(ConnectionError):  # The parent has stopped listening.
+        Searcher(task, out.send, receive).run()
 
 
 @final
 class Searcher:
     """The state of one search. Every result is passed to ``send``, and the last one is always ``Done``."""
 
-    def __init__(self, task: Search, send: Callable[[Message], None]) -> None:
+    def __init__(
+        self, task: Search, send: Callable[[Message], None], receive: Callable[[], Iterable[Finding | Trace]] = tuple
+    ) -> None:
+        self._receive = receive
         self._task = task
         self._send = send
         self._parent = os.getppid()
@@ -159,6 +175,10 @@ class Searcher:
     def _is_over(self, reserve: float = 0.0) -> bool:
         return time.monotonic() > self._began + self._task.seconds - reserve or os.getppid() != self._parent
 
+    def _has_used_its_share(self) -> bool:
+        allowed = self._task.cores * (time.monotonic() - self._began) + _HEAD_START
+        return self._task.cores < 1 and time.process_time() > allowed
+
     def _search(self, server: OwnedServer | None) -> None:
         task = self._task
         target = Target(server.target if server else task.url, profile(task.release), strict=task.strict)
@@ -173,10 +193,17 @@ class Searcher:
         triage = Triage(scheduler, self._causes, self._send_cause)
         reserve = min(_RESERVE * task.seconds, _RESERVE_MAX)
         cases = takewhile(lambda _: not self._is_over(reserve), self._cases(server, drawn))
+
+        def listen() -> bool:
+            """Take in what the other searches have found, and return whether the time is up."""
+            for each in self._receive():
+                scheduler.avoid(each) if isinstance(each, Trace) else triage.learn(each)
+            return self._is_over()
+
         try:
             while not self._is_over() and self._errors < _ERRORS:
                 try:
-                    scheduler.run(map(triage.investigate, cases), self._is_over)
+                    scheduler.run(map(triage.investigate, cases), listen, self._has_used_its_share)
                     break
                 except TargetError as error:
                     fatal = None if is_alive(target.url) else self._examine_crash(server, scheduler, error)

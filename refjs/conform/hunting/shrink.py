@@ -7,14 +7,16 @@ of JSON bodies, headers or pauses.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 import msgspec
 
-from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, Batch, Task, confirm
+from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, UNTIMED, URGENT, Batch, Task, confirm
+from refjs.conform.hunting.scripts import Need, need_of
 from refjs.conform.hunting.symptoms import Symptom, has_no_effect, shows, symptom_of
 from refjs.conform.matching import Json
+from refjs.conform.traces.compare import Mismatch
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import REST, Connect, Disconnect, Request, Restart, Send, Step, Trace, configures
 
@@ -50,7 +52,26 @@ def shrink(finding: Finding) -> Task[Finding | None]:
 
     Returns None if the difference cannot be reproduced. Whole steps are removed from the trace first, and then fields,
     headers and pauses are removed from the remaining steps.
+
+    Most differences need neither the restarts nor the timing of their trace, and shrink much faster without them.
     """
+    trace, symptom = finding.trace, symptom_of(finding)
+    steps = [step for step in trace.steps if not isinstance(step, Restart) and not step.account]
+    if steps and need_of(trace) is not Need.NOTHING:
+        (plain,) = yield Batch([Trace(steps=steps, end=trace.end)], UNTIMED)
+        if shows(plain, symptom) and (small := (yield from _shrunk(plain, UNTIMED))):
+            return small
+    small = yield from _shrunk(finding, URGENT)
+    return small or (yield from _confirmed(trace, symptom))
+
+
+def _confirmed(trace: Trace, symptom: Symptom) -> Task[Finding | None]:
+    found = yield from confirm(trace, (SLOWER, SLOWEST))
+    return found if shows(found, symptom) else None
+
+
+def _shrunk(finding: Finding, speed: int) -> Task[Finding | None]:
+    """Shrink a trace at ``speed``, and return the result if it is confirmed."""
     small, symptom = finding, symptom_of(finding)
     idle = [
         _Edit(index, _STEP)
@@ -58,21 +79,42 @@ def shrink(finding: Finding) -> Task[Finding | None]:
         if has_no_effect(step, finding) and getattr(step, "lane", "") != finding.mismatch.lane
     ]
     if len(idle) > 1:  # One attempt usually removes a third of a random trace.
-        (found,) = yield Batch([_apply(finding.trace, idle)])
+        (found,) = yield Batch([_apply(finding.trace, idle)], speed)
         small = found if shows(found, symptom) else small
     for choose in (_whole_steps, _parts):
         size = None
         while size != _size(small.trace):
             size = _size(small.trace)
-            small = yield from _reduced(small, symptom, list(choose(small.trace)))
-    for trace in (small.trace, finding.trace):
-        confirmed = yield from confirm(trace, (SLOWER, SLOWEST))
-        if shows(confirmed, symptom):
-            return confirmed
-    return None
+            small = yield from _reduced(small, symptom, list(choose(small.trace)), speed)
+    return (yield from _confirmed(small.trace, symptom))
 
 
-def _reduced(finding: Finding, symptom: Symptom, edits: Sequence[_Edit]) -> Task[Finding]:
+def shrink_while(trace: Trace, fails: Callable[[Trace], bool]) -> Trace:
+    """Return the smallest version of ``trace`` for which ``fails`` is true.
+
+    A version that has failed is not tried again, so ``fails`` can end the search early by returning False from then on.
+    """
+    failing: list[Trace] = []
+
+    def finding(candidate: Trace) -> Finding:
+        return Finding(candidate, Mismatch("-ERR", "", None, None), {}, {})
+
+    def play(candidate: Trace) -> Finding | None:
+        if candidate not in failing and candidate.steps and fails(candidate):
+            failing.append(candidate)
+        return finding(candidate) if candidate in failing else None
+
+    task = shrink(finding(trace))
+    try:
+        batch = next(task)
+        while True:
+            batch = task.send([play(each) for each in batch.traces])
+    except StopIteration as stop:
+        found: Finding | None = stop.value
+        return trace if found is None else found.trace
+
+
+def _reduced(finding: Finding, symptom: Symptom, edits: Sequence[_Edit], speed: int) -> Task[Finding]:
     """Apply to the trace those edits after which the server still shows the same difference.
 
     The edits are first tried all together, then in halves, and so on down to one edit at a time.
@@ -81,11 +123,11 @@ def _reduced(finding: Finding, symptom: Symptom, edits: Sequence[_Edit]) -> Task
     size = len(edits)
     while edits:
         portions = [edits[start : start + size] for start in range(0, len(edits), size)]
-        findings = yield Batch([_apply(trace, [*done, *portion]) for portion in portions])
+        findings = yield Batch([_apply(trace, [*done, *portion]) for portion in portions], speed)
         helpful = [(each, found) for each, found in zip(portions, findings, strict=True) if shows(found, symptom)]
         if len(helpful) > 1:
             together = [edit for portion, _ in helpful for edit in portion]
-            (found,) = yield Batch([_apply(trace, [*done, *together])])
+            (found,) = yield Batch([_apply(trace, [*done, *together])], speed)
             helpful = [(together, found)] if shows(found, symptom) else helpful[:1]
         for portion, found in helpful:
             done += portion

@@ -124,6 +124,7 @@ def _parts(step: Step) -> Iterator[str]:
     elif isinstance(step, Request):
         yield from [f"{name} fast batch"] * step.lane.endswith("$FI")
         yield from (f"{name} {header}" for header in step.headers)
+        yield from [f"{name} text"] * (name != PUBLISH and step.json is None)
         yield from (f"{name} {member}" for member in members(step.json))
     elif isinstance(step, Subscribe) and step.queue:
         yield f"{name} queue"
@@ -134,7 +135,8 @@ def _parts(step: Step) -> Iterator[str]:
 def members(value: Json, path: str = "") -> Iterator[str]:
     """Yield the field paths in a JSON body.
 
-    The path of an enum field includes the field's value, because each value selects a different behaviour.
+    The path of an enum field includes the field's value, because each value selects a different behaviour. A
+    negative number and null count as further members for the same reason.
     """
     if not isinstance(value, dict):
         return
@@ -145,6 +147,8 @@ def members(value: Json, path: str = "") -> Iterator[str]:
             yield f"{path}{name}={given}"
         else:
             yield f"{path}{name}"
+            yield from [f"{path}{name}=negative"] * (isinstance(given, int) and given < 0)
+            yield from [f"{path}{name}=null"] * (given is None or (isinstance(given, list) and None in given))
 
 
 def _change(ours: Json, theirs: Json) -> str:

@@ -170,6 +170,11 @@ class Triage:
             self._report(cause, case)
         return cause
 
+    def learn(self, finding: Finding) -> None:
+        """Spend no more time on the repetitions of a difference that another search has reported."""
+        self._apply(self._causes.learn(finding))
+        self._shrink_next()
+
     def _apply(self, cause: Cause) -> None:
         """Remove the waiting differences that a new cause explains, or all of them if its symptom is exhausted."""
         is_exhausted = self._causes.is_exhausted(cause.finding)

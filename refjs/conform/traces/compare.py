@@ -160,8 +160,9 @@ def compare_as(
     If ``profile`` belongs to an older nats-server release line, error descriptions are ignored, because older releases
     word them differently.
     """
-    if profile.api_level == DEFAULT.api_level:
-        return compare(ours, theirs, tolerance, strict=strict)
+    mismatch = compare(ours, theirs, tolerance, strict=strict)
+    if mismatch is None or profile.api_level == DEFAULT.api_level:
+        return mismatch
     return compare(_without_words(ours), _without_words(theirs), tolerance, strict=strict)
 
 
@@ -226,8 +227,13 @@ def _neutral(text: str, recording: Recording) -> str:
         text = text.replace(f'"{name}"', '"SERVER"')
     if recording.release:
         text = text.replace(f'"{recording.release}"', '"RELEASE"')
-    text = _TIME.sub(lambda match: _moment(_nanos(match), recording.began, match[0]), text)
-    text = _IDENTITY.sub(r"\1 ~\r", _TOKEN.sub(r"\1.~", text))
+    if "Z" in text:
+        text = _TIME.sub(lambda match: _moment(_nanos(match), recording.began, match[0]), text)
+    if "Nats-Stream-Source" in text:
+        text = _IDENTITY.sub(r"\1 ~\r", text)
+    if "$JS." not in text:
+        return text
+    text = _TOKEN.sub(r"\1.~", text)
     return _ACK_TIME.sub(lambda match: match[1] + _moment(int(match[2]), recording.began, match[2]), text)
 
 
@@ -328,6 +334,8 @@ needed.
 
 def _compare(ours: Json, theirs: Json, location: str, tolerance: int, *, strict: bool) -> tuple[str, Json, Json] | None:
     if isinstance(ours, dict) and isinstance(theirs, dict):
+        if ours == theirs and repr(ours) == repr(theirs):  # Equality alone ignores the order and the types.
+            return None
         # Any other JSON payload was published by a client, and must arrive unchanged.
         strict = strict or (location.endswith("].json") and not imitation.is_api_response(ours))
         if list(ours) != list(theirs) and (strict or not _has_same_fields(ours, theirs, location)):

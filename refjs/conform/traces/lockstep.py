@@ -7,7 +7,7 @@ expects no response, the client waits for a short fixed time.
 
 from __future__ import annotations
 
-from bisect import bisect_left
+from bisect import bisect_right
 from collections.abc import Sequence
 from typing import Final, NamedTuple, final
 
@@ -48,7 +48,11 @@ class Pace(Performer):
         self._lanes = [step.lane if isinstance(step, Request) else "" for step in trace.steps]
         self._starts = [*(step.at for step in trace.steps), ANY_TIME]
         self._expected = expected
-        self._times = {lane: _times_of(heard) for lane, heard in expected.items()}
+        self._counts: dict[int, dict[str, int]] = {}
+        """For the index of each step, how many messages the lanes that it affects have received by its end."""
+        for lane, heard in expected.items():
+            for count, time in enumerate(_times_of(heard), start=1):
+                self._counts.setdefault(bisect_right(self._starts, time) - 1, {})[lane] = count
         self._missed: set[str] = set()
         """The names of the requests and subscriptions for which an expected message did not arrive in time."""
         self._silence = silence
@@ -133,9 +137,7 @@ class Pace(Performer):
         ``location`` is the index of the step. The result includes only the requests and subscriptions to which refjs
         sent messages during that step.
         """
-        start, end = self._starts[location], self._starts[location + 1]
-        counts = {lane: bisect_left(times, end) for lane, times in self._times.items() if lane not in self._missed}
-        return {lane: count for lane, count in counts.items() if count > bisect_left(self._times[lane], start)}
+        return {lane: count for lane, count in self._counts.get(location, {}).items() if lane not in self._missed}
 
     def _lagging_lanes(self) -> set[str]:
         """Return the names of the requests and subscriptions that have received fewer messages than expected."""

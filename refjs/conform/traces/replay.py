@@ -63,7 +63,7 @@ def find(
         return None
     first, *later = mismatches
     expected, actual = after_conversion(trace, ours), after_conversion(trace, theirs)
-    return Finding(trace, first, expected, actual, later=later, from_nats_server=recording.from_nats_server)
+    return Finding(trace, first, expected, actual, later=later, nats_release=recording.nats_release)
 
 
 def shifted_earlier(trace: Trace, time: int) -> Trace:

@@ -56,7 +56,8 @@ class Finding(NamedTuple):
     """
     later: Sequence[Mismatch] = ()
     """The first difference in each other lane, in the order of the trace."""
-    from_nats_server: bool = False
+    nats_release: str = ""
+    """The server's version if the server is nats-server."""
     known: str = ""
     """The ID of the known bug of nats-server that the shrunk trace shows."""
 
