@@ -20,7 +20,7 @@ from sim.checkers.origins import origins
 from sim.checkers.uptimes import up_at_the_end
 from sim.checkers.verdict import Finding, Kind, Verdict, conclude, seconds, violation
 from sim.histories.records import Action, Listed, Mark, Marked, Observed, Outcome, Position, VectorPlayed
-from sim.plans.actions import Backup, Converse, Play, Send, Vary
+from sim.plans.actions import SCRIPT_PREFIX, Backup, Converse, Play, Send, Vary
 from sim.wording import counted
 
 _DIGEST_SHOWN: Final = 16
@@ -232,9 +232,10 @@ def consumers_within_streams(evidence: Evidence) -> Verdict:
     """R12: check that no consumer has delivered or acknowledged a sequence beyond the end of its stream.
 
     If a consumer's start sequence is beyond the end of the stream, the consumer may be positioned just before that
-    start sequence. The same applies to the sequence in a reset request.
+    start sequence. The same applies to the sequence in a reset request. The history lacks the requests of scripts, so
+    M5 checks their consumers instead.
     """
-    positions = evidence.of(Position)
+    positions = [each for each in evidence.of(Position) if not each.consumer.startswith(SCRIPT_PREFIX)]
     findings = [
         violation(
             p.at,

@@ -65,8 +65,10 @@ def portable(trace: Trace, replicas: int) -> Trace:
 
 
 def _portable(step: Step, replicas: int, *, in_files: bool) -> Step:
-    if isinstance(step, Restart) and step.setup is not None and replicas > 1:
-        return replace(step, setup=_without_sizes(step.setup))
+    if isinstance(step, Restart) and step.setup is not None:
+        # The servers learn each other's numbers of connections with a delay.
+        setup = replace(step.setup, accounts=tuple(replace(each, max_connections=-1) for each in step.setup.accounts))
+        return replace(step, setup=_without_sizes(setup) if replicas > 1 else setup)
     if isinstance(step, Request) and step.subject.startswith(_CONSUMER_CREATE) and isinstance(step.json, dict):
         config = step.json.get("config")
         if isinstance(config, dict):

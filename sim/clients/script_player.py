@@ -40,6 +40,7 @@ from sim.clients.scripts import (
     configured,
     has_a_mirror,
     has_consumers,
+    has_copies,
     has_short_waits,
     has_timers,
     rests,
@@ -70,6 +71,7 @@ _SPARE_MS: Final = 1_000
 _SURVIVING: Final = 3
 """The minimum number of replicas that a stream needs to survive the loss of one replica."""
 _OF_LEADERS: Final = (Ending.KILL_LEADER, Ending.STEP_DOWN)
+_ACCOUNT_INFO: Final = "$JS.API.INFO"
 _UNREACHABLE: Final = "servers"
 _PREFIXES: Final = 1_000_000
 _REFERENCE: Final = "as on a single server without faults"
@@ -141,6 +143,8 @@ class ScriptPlayer:
 
     def _playable(self, script: Script, numbers: Sequence[int]) -> Sequence[int]:
         """Return those of a script's steps whose responses can be compared on this deployment."""
+        if not script.is_recorded and has_copies(script.trace):  # Each fault replaces their consumers, which it counts.
+            numbers = [n for n in numbers if getattr(script.trace.steps[n - 1], "subject", "") != _ACCOUNT_INFO]
         steps = excerpt(script.trace, numbers).steps
         if not self._operator.serves_only_scripts:
             steps = steps[: next((position for position, step in enumerate(steps) if configures(step)), len(steps))]

@@ -153,6 +153,11 @@ def has_consumers(trace: Trace) -> bool:
     return _CONSUMING.search(msgspec.json.encode(trace)) is not None
 
 
+def has_copies(trace: Trace) -> bool:
+    """Return whether a trace creates a mirror or a stream with sources."""
+    return has_a_mirror(trace) or b'"sources"' in msgspec.json.encode(trace)
+
+
 def has_a_mirror(trace: Trace) -> bool:
     """Return whether a trace creates a mirror, in which case either stream may respond to a direct get."""
     return b'"mirror"' in msgspec.json.encode(trace)

@@ -20,7 +20,7 @@ from tests.search import in_process, oracle
 from tests.search.in_process import Outcome
 from tests.search.judge import Judge
 
-_IN_PROCESS: Final = ("reference",)
+_IN_PROCESS: Final = ("reference", "simulator")
 
 
 def _judge(name: str) -> Judge:
@@ -55,7 +55,7 @@ def main() -> int:
     args = parser.parse_args()
     if args.replay is not None:
         if not args.judge or args.judge[0] not in _IN_PROCESS:
-            parser.error("--replay needs --judge reference")
+            parser.error("--replay needs --judge reference or --judge simulator")
         failure = in_process.decide(_judge(args.judge[0]), trace.read(args.replay), args.seed or 0).failure
         print(failure or "The trace passes.")
         return int(bool(failure))

@@ -6,15 +6,15 @@ import time
 import traceback
 from itertools import count
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from refjs.conform.generator.generate import random_trace
-from refjs.conform.hunting.shrink import shrink
-from refjs.conform.traces.compare import Mismatch
-from refjs.conform.traces.run import Finding
+from refjs.conform.hunting.shrink import shrink_while
 from refjs.conform.traces.trace import Trace, encode
 from tests.search.judge import Judge, Verdict
 from tests.search.pairs import Pairs, features_of
+
+_SHRINK_SECONDS: Final = 45
 
 
 class Outcome(NamedTuple):
@@ -56,15 +56,5 @@ def shrunk(judge: Judge, trace: Trace, seed: int) -> Trace:
     """Return the smallest trace that fails in the same way, using the shrinker of ``refjs conform hunt``."""
     kind = decide(judge, trace, seed).kind
 
-    def finding(candidate: Trace) -> Finding | None:
-        verdict = decide(judge, candidate, seed)
-        is_same = verdict.failure and verdict.kind == kind
-        return Finding(candidate, Mismatch("", "", None, None), {}, {}) if is_same else None
-
-    task = shrink(Finding(trace, Mismatch("", "", None, None), {}, {}))
-    try:
-        batch = next(task)
-        while True:
-            batch = task.send([finding(each) for each in batch.traces])
-    except StopIteration as stop:
-        return trace if stop.value is None else stop.value.trace
+    end = time.monotonic() + _SHRINK_SECONDS
+    return shrink_while(trace, lambda each: time.monotonic() < end and decide(judge, each, seed).kind == kind)

@@ -290,6 +290,7 @@ class Account:
             require(message.inbox, "a pull request without an inbox")
             request = _Request(js, delivery.consumer, "", argument)
             queue = js.queues[delivery.consumer]
+            require(queue.consumer.config.ack_policy != "none", "+NXT for a consumer that does not listen for acks")
             # If the ack unblocks a waiting request, nats-server may queue the new request before or after the delivery.
             is_race = bool(queue.requests) and queue.consumer.is_full()
             js.ack(delivery)  # The ack counts even if the server refuses the pull request.

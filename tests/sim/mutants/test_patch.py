@@ -35,7 +35,8 @@ from sim.mutants.patch import (
 )
 from tests.hunting.broken_rules import BROKEN
 
-PATCHES = [*read_patches(CATALOGUE), *read_patches(CATALOGUE.with_name("planted.yaml")), *BROKEN]
+PLANTED = [each for path in sorted(CATALOGUE.parent.glob("planted*.yaml")) for each in read_patches(path)]
+PATCHES = [*read_patches(CATALOGUE), *PLANTED, *BROKEN]
 WINDOW = "refjs.stream.duplicate_window"
 APPENDING = {"module": WINDOW, "sound": "self.ages.append(msg_id)", "faulty": "pass"}
 SMALL = Source('''

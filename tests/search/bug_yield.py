@@ -1,0 +1,127 @@
+"""Measures how many of the bugs that ``releases.json`` lists for a release are found by random traces alone.
+
+``python -m tests.search.bug_yield 2.12.0`` hunts on that release, and then plays each difference on the later releases.
+A bug counts as found if a difference matches its entry in ``fixed_bugs.toml``, and ends with the same release as the
+bug's vectors. A crash only has to match.
+"""
+
+from __future__ import annotations
+
+import argparse
+import pickle
+import shlex
+import sys
+from collections.abc import Mapping, Sequence
+from concurrent.futures import ProcessPoolExecutor
+from contextlib import closing, suppress
+from functools import partial
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from refjs.conform import releases
+from refjs.conform.hunting import known_bugs
+from refjs.conform.hunting.comparisons import RESTARTING, Target
+from refjs.conform.hunting.hunt import Hunt
+from refjs.conform.hunting.known_bugs import KnownBug, line_of
+from refjs.conform.hunting.scheduler import Batch, Scheduler, Task
+from refjs.conform.hunting.scripts import Need, need_of
+from refjs.conform.hunting.symptoms import shows, symptom_of
+from refjs.conform.link import TargetError
+from refjs.conform.owned import OwnedServer
+from refjs.conform.traces.run import Finding
+from refjs.conform.traces.trace import Trace
+from refjs.types.profile import RELEASES, profile
+from tests.released_server import build_nats_server
+from tests.tools.released_binaries import fetch
+
+FOLDER: Final = Path("build", "yield")
+_AT_A_TIME: Final = 6
+"""The number of releases on which the differences are played at once. The traces mostly wait."""
+
+
+class Difference(NamedTuple):
+    """A shrunk trace, its symptom, and the last release that shows it. That release is unknown for a crash."""
+
+    trace: Trace
+    symptom: str
+    last: str = ""
+
+
+def start_command(binary: Path) -> str:
+    """Return the value of ``--start`` for a nats-server."""
+    return f"{shlex.quote(str(binary.resolve()))} -c {{config}}"
+
+
+def find_repeated(findings: Sequence[Finding], release: str, binary: Path) -> set[int]:
+    """Return the indexes of the findings that another release shows too."""
+    repeated = set[int]()
+
+    def play(index: int) -> Task[None]:
+        (found,) = yield Batch([findings[index].trace])
+        if shows(found, symptom_of(findings[index])):
+            repeated.add(index)
+
+    for need in Need:
+        with suppress(TargetError), OwnedServer(start_command(binary)) as server:
+            target = Target(server.target, profile(release), strict=False, at_first=64)
+            target = target.owning(server)._replace(factors=RESTARTING) if need is Need.RESTARTS else target
+            with closing(Scheduler(target.comparison(need))) as scheduler:
+                scheduler.run(play(index) for index, each in enumerate(findings) if need_of(each.trace) is need)
+    return repeated
+
+
+def hunt_release(release: str, binaries: Mapping[str, Path], seed: int, seconds: float) -> list[Difference]:
+    """Hunt with random traces on ``release``, and find out until which release each difference lasts."""
+    hunt = Hunt(url="", command=start_command(binaries[release]), release="", seed=seed, report=lambda _: None)
+    hunt.random_only = True
+    hunt.run(seconds)
+    print(
+        f"{hunt.played:,} traces, {hunt.random:,} of them new.",
+        hunt.results.random_traces,
+        *hunt.results.untried,
+        sep="\n",
+        flush=True,
+    )
+    with ProcessPoolExecutor(_AT_A_TIME) as pool:
+        later = [*binaries][1:]
+        shown = [*pool.map(partial(find_repeated, hunt.differences), later, map(binaries.get, later))]
+    found = [Difference(each.trace, "crash") for each in hunt.results.failures if each.fatal and each.trace]
+    for index, finding in enumerate(hunt.differences):
+        lasts = [name for name, indexes in zip(later, shown, strict=True) if index in indexes]
+        found.append(Difference(finding.trace, " ".join(symptom_of(finding)), [release, *lasts][-1]))
+    return found
+
+
+def is_evidence(difference: Difference, bug: KnownBug, release: str) -> bool:
+    """Return whether a difference on ``release`` shows ``bug``."""
+    lasts = {last for vector in bug.vectors for last in releases.last_failing(vector, release)}
+    return bug.explains(difference.trace, difference.symptom) and difference.last in {"", *lasts}
+
+
+def main() -> int:
+    """Run the command, and return its exit code."""
+    parser = argparse.ArgumentParser(prog="python -m tests.search.bug_yield", description=__doc__)
+    parser.add_argument("release", choices=("2.12.0", "2.14.0"))
+    parser.add_argument("--minutes", type=float, default=10, help="the hunt's budget (default: %(default)s)")
+    parser.add_argument("--seed", type=int, default=1, help="the hunt's seed (default: %(default)s)")
+    parser.add_argument("--again", action="store_true", help="match the differences of the last run again")
+    args = parser.parse_args()
+    saved = FOLDER / f"{args.release}.pickle"
+    if not args.again:
+        if obstacle := build_nats_server():
+            parser.error(obstacle)
+        binaries = fetch(FOLDER, RELEASES[RELEASES.index(args.release) :])
+        saved.write_bytes(pickle.dumps(hunt_release(args.release, binaries, args.seed, 60 * args.minutes)))
+    differences, bugs = pickle.loads(saved.read_bytes()), known_bugs.fixed_after(args.release)
+    missed = [bug for bug in bugs if not any(is_evidence(each, bug, args.release) for each in differences)]
+    with saved.with_suffix(".txt").open("w", encoding="utf-8") as out:
+        for each in sorted(differences, key=lambda each: (each.last, each.symptom)):
+            names = [bug.id for bug in bugs if is_evidence(each, bug, args.release)]
+            print(f"{each.last}: {each.symptom}: {names}", *map(line_of, each.trace.steps), sep="\n  ", file=out)
+    print(*(f"missed: {bug.describe()}" for bug in missed), sep="\n")
+    print(f"Found {len(bugs) - len(missed)} of {len(bugs)} bugs. {out.name} lists {len(differences)} differences.")
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
