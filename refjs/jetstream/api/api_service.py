@@ -239,6 +239,15 @@ class ApiService:
     def _record_for_audit(self, tokens: list[str], message: Message) -> None:
         self._engine.audit.asked(self._streams.account, f"$JS.API.{'.'.join(tokens)}", message.reply, message.payload())
 
+    def _find_decoding_error(self, endpoint: _Endpoint, request: ApiRequest) -> ApiError | None:
+        """Return the error in the body of a request that is decoded before its API level is checked (STR-API-011)."""
+        from refjs.api_json.consumer_requests import decode_consumer_create  # noqa: PLC0415 - loaded on first use
+
+        if endpoint.kind != "consumer_create_response":
+            return None
+        asked = decode_consumer_create(request.body, self._engine.profile)
+        return asked if isinstance(asked, ApiError) else None
+
     def _serve(self, endpoint: _Endpoint, tokens: list[str], message: Message, refusal: ApiError | None) -> None:
         rest = tokens[len(endpoint.words) :]
         self._record_for_audit(tokens, message)
@@ -246,7 +255,7 @@ class ApiService:
 
         request = ApiRequest(self._engine, self._streams, endpoint.kind, rest, message)
         if demands_too_much(request.block, self._engine.profile):
-            request.refuse(table.REQUIRED_API_LEVEL)
+            request.refuse(self._find_decoding_error(endpoint, request) or table.REQUIRED_API_LEVEL)
         elif not self._enabled and endpoint not in _OF_CLUSTERS:
             # If the account has leaf node connections, send no error, because a remote server may handle the request
             # (STR-API-012).

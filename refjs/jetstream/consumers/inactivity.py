@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import final
 
+from refjs.consumer.config import INACTIVE_THRESHOLD_DEFAULT_NS
 from refjs.consumer.consumer import SHORTEST_WAIT_NS, Consumer
 from refjs.types.units import Nanos
 
@@ -36,9 +37,16 @@ class Inactivity:
         """Record that a message was queued for redelivery."""
         self._expected = now + self._consumer.ack_wait(1)
 
+    def _threshold(self) -> Nanos:
+        """Return the threshold in effect. A negative one comes from the stream's limits, and counts as unset."""
+        config = self._consumer.config
+        if config.inactive_threshold >= 0:
+            return config.inactive_threshold
+        return 0 if config.durable_name else INACTIVE_THRESHOLD_DEFAULT_NS
+
     def is_over(self, now: Nanos) -> bool:
         """Return whether the consumer has been idle for its ``inactive_threshold``."""
-        threshold = self._consumer.config.inactive_threshold
+        threshold = self._threshold()
         if not threshold or now - self.since < threshold:
             return False
         if not self._consumer.config.deliver_subject:
@@ -53,5 +61,5 @@ class Inactivity:
 
     def deadline(self) -> Nanos | None:
         """Return the time of the next inactivity check, or None if the consumer has no ``inactive_threshold``."""
-        threshold = self._consumer.config.inactive_threshold
+        threshold = self._threshold()
         return self.since + max(threshold, SHORTEST_WAIT_NS) if threshold else None

@@ -1,0 +1,38 @@
+"""Rules in which random traces showed refjs to differ from nats-server 2.15.4. Each trace is the shrunk one."""
+
+from __future__ import annotations
+
+import pytest
+
+from refjs.conform.matching import Json
+from refjs.conform.traces.builder import TraceBuilder
+from refjs.conform.traces.compare import body_of
+from refjs.conform.traces.run import play_here
+
+
+def error_code(trace: TraceBuilder, lane: str) -> Json:
+    """Return the error code with which refjs answers a request, or None."""
+    error = body_of(play_here(trace.trace())[lane][0]).get("error")
+    return error["err_code"] if isinstance(error, dict) else None
+
+
+@pytest.mark.req("STR-API-011")
+@pytest.mark.parametrize(("policy", "code"), [("unknown", 10025), ("all", 10185)])
+def test_a_consumer_request_is_decoded_before_its_api_level_is_checked(policy: str, code: int) -> None:
+    """Every other request gets 10185 first."""
+    trace = TraceBuilder()
+    body = {"stream_name": "%S", "config": {"deliver_policy": policy}}
+    assert error_code(trace, trace.ask("CONSUMER.CREATE.%S.C", body, headers={"Nats-Required-Api-Level": "99"})) == code
+
+
+@pytest.mark.req("CON-CFG-022")
+@pytest.mark.parametrize(
+    ("name", "after_ms", "code"), [("durable_name", 9_000, None), ("name", 4_000, None), ("name", 9_000, 10014)]
+)
+def test_a_negative_threshold_in_the_streams_limits_counts_as_none(name: str, after_ms: int, code: int | None) -> None:
+    """A durable consumer stays, and an ephemeral one gets the default of 5 s."""
+    trace = TraceBuilder()
+    trace.create(consumer_limits={"inactive_threshold": -1})
+    trace.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": {name: "C"}})
+    trace.wait(after_ms)
+    assert error_code(trace, trace.ask("CONSUMER.INFO.%S.C")) == code
