@@ -49,7 +49,9 @@ def main() -> int:
     counters.mkdir(parents=True)
     with tempfile.TemporaryDirectory() as tools:
         go, package = recent_go(Path(tools)), MODULE.partition("@")[0]
-        run_go(FOLDER, go, "install", "-cover", f"-coverpkg={package},{package}/server", MODULE)
+        (FOLDER / "go.mod").write_text("module coverage\n", encoding="utf-8")  # ``go install`` ignores -cover.
+        run_go(FOLDER, go, "get", MODULE)
+        run_go(FOLDER, go, "build", "-cover", f"-coverpkg={package},{package}/server", "-o", "nats-server", package)
         hunt = ["conform", "hunt", "--start", start_command(FOLDER / "nats-server"), "--budget", args.budget, *flags]
         subprocess.run([sys.executable, "-m", "refjs", *hunt], env=os.environ | {"GOCOVERDIR": counters}, check=False)
         run_go(FOLDER, go, "tool", "covdata", "textfmt", f"-i={counters}", f"-o={profile}")

@@ -2,16 +2,23 @@
 
 from __future__ import annotations
 
+from contextlib import closing
 from pathlib import Path
+
+import pytest
 
 from refjs.conform.generator.generate import STREAMS
 from refjs.conform.hunting.symptoms import name_of
 from refjs.conform.traces import trace
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.trace import Trace
+from refjs.testing.peer import RealServer
+from tests.released_server import release_of
+from tests.search import upstream_bugs
 from tests.search.in_process import search
 from tests.search.judge import Judge, Verdict
 from tests.search.pairs import Pairs, features_of
+from tests.search.server_coverage import share_by_file
 
 
 def _reject_publishes(played: Trace, _seed: int) -> Verdict:
@@ -38,3 +45,20 @@ def test_features_of_different_traces_are_reported_as_unmet() -> None:
         "never seen: kill",
         "never together: stream max_msgs + stream retention interest",
     ]
+
+
+def test_coverage_is_the_share_of_statements_in_executed_blocks() -> None:
+    """A block counts with its number of statements, however often it ran."""
+    path = "github.com/nats-io/nats-server/v2/server"
+    profile = ["mode: set", f"{path}/a.go:1.1,2.2 3 7", f"{path}/a.go:3.1,4.2 1 0", f"{path}/b.go:1.1,2.2 2 0"]
+    assert share_by_file(profile) == {"a.go": 0.75, "b.go": 0.0}
+
+
+@pytest.mark.peer
+def test_the_reproductions_show_their_bugs_on_nats_server(nats_server_binary: Path) -> None:
+    """A release that fixes one of them must also lose its entry in the list of known bugs."""
+    if release_of(nats_server_binary) != (2, 15, 4):
+        pytest.skip("the reproductions are for nats-server 2.15.4")
+    with RealServer(binary=nats_server_binary) as server, closing(upstream_bugs.Client(server.port)) as client:
+        results = {bug.__name__: bug(client) for bug in upstream_bugs.BUGS}
+    assert [name for name, (actual, expected) in results.items() if actual == expected] == []

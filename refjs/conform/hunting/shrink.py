@@ -197,12 +197,18 @@ def _apply(trace: Trace, edits: Sequence[_Edit]) -> Trace:
 
 
 def _without_needed_waits(trace: Trace, dropped: set[int]) -> set[int]:
-    """Keep each step that waits for the background work of the step before it. A race would look like a difference."""
+    """Keep each step that waits for the background work of a remaining step. A race would look like a difference."""
     left = [step for index, step in enumerate(trace.steps) if index not in dropped]
     if not _BACKGROUND.search(msgspec.json.encode(left)):
         return dropped
-    waits = (index for index, step in enumerate(trace.steps) if getattr(step, "lane", "").startswith(REST))
-    return dropped - {index for index in waits if index - 1 not in dropped}
+    needed, is_busy = set[int](), False
+    for index, step in enumerate(trace.steps):
+        if not getattr(step, "lane", "").startswith(REST):
+            is_busy = is_busy or index not in dropped
+        elif is_busy or index - 1 not in dropped:
+            needed.add(index)
+            is_busy = False
+    return dropped - needed
 
 
 def _without(step: Step, edits: Sequence[_Edit]) -> Step:
