@@ -15,7 +15,7 @@ from typing import Any, Final
 from refjs.api_json import consumer_requests, delivery_requests
 from refjs.api_json.stream_config_request import STREAM_CONFIG
 from refjs.conform.frames import headers_of, status_of, text_of
-from refjs.conform.generator import consumers, publishes, streams
+from refjs.conform.generator import clients, consumers, publishes, streams
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import OPERATIONS
 from refjs.conform.link import TargetError
@@ -221,7 +221,7 @@ def _compare_stream(name: str, js: JetStream, info: Fields) -> None:
 def _list_unmodelled_features() -> Iterator[str]:
     """Yield the generator's names for the features that the reference has no rule for."""
     yield from (Option.COPIES, Option.CORE, Option.BACKUP, Option.RESTARTS, Option.ACCOUNTS)
-    yield from ("push", "ephemeral", "pull heartbeats", "republished messages", "advisories")
+    yield from ("push", "ephemeral", "pull heartbeats", "republished messages", "advisories", "reads after deletes")
     tables = (
         (STREAM_CONFIG, {*field_types(StreamConfig), "subjects"}),
         (consumer_requests.CONSUMER_CONFIG, {*field_types(ConsumerConfig), *CONSUMER_ENVELOPE} - {"priority_groups"}),
@@ -233,6 +233,7 @@ def _list_unmodelled_features() -> Iterator[str]:
     yield from (name for name in publishes.HEADERS if name.startswith("Nats-") and name not in HEADERS)
     operations = (
         *(publishes.publish_atomic_batch, publishes.publish_fast_batch, publishes.publish_schedule),
+        *(clients.publish_header_block, streams.get_account_info),
         *(streams.get_message, streams.get_directly, streams.list_streams, streams.ask_cluster),
         *(consumers.list_consumers, consumers.answer_flow_control, consumers.unsubscribe),
     )

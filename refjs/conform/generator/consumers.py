@@ -103,6 +103,8 @@ def _completed(draft: Draft, config: Object) -> Object:
         if "filter_subject" in config and "filter_subjects" in config:
             del config[draft.pick("filter_subject", "filter_subjects")]
     config = {name: draw_value(draft, name, CONSUMER_CONFIG.fields[name]) for name in needed} | config
+    if isinstance(backoff := config.get("backoff"), list) and "max_deliver" in config and draft.happens(0.6):
+        config["max_deliver"] = len(backoff) + draft.pick(-1, -1, 0, 1)
     if not draft.is_timed:
         if "durable_name" not in config and not config.get("inactive_threshold"):
             config["inactive_threshold"] = HOUR

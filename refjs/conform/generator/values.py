@@ -228,7 +228,7 @@ def _draw_scalar(draft: Draft, kind: Kind) -> Json:
     drawers: Mapping[Kind, Callable[[Draft], Json]] = {
         fields.FLAG: lambda _: draft.happens(0.9),
         fields.DURATION: duration,
-        fields.DURATIONS: lambda _: sorted(duration(draft) for _ in range(draft.pick(1, 2))),
+        fields.DURATIONS: lambda _: sorted(duration(draft) for _ in range(draft.pick(1, 2, 3))),
         fields.TIME: moment,
         fields.TEXT: _one_of("d", "e"),
         fields.TEXTS: _one_of(["d"], ["d", "e"]),
