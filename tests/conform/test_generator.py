@@ -75,8 +75,9 @@ def test_every_endpoint_field_and_header_of_the_server_is_drawn(monkeypatch: pyt
 
     monkeypatch.setattr(Struct, "read_into", spy)
     monkeypatch.setattr(Draft, "happens", lambda draft, odds: happens(draft, odds and max(odds, 0.3)))
+    rare = {**ANY_SERVER, **dict.fromkeys((Option.JETSTREAM, Option.BOUNDARIES, Option.COPIES), True)}
     for number in range(4000):
-        missing.difference_update(*map(_drawn, random_trace(1, number).steps))
+        missing.difference_update(*map(_drawn, random_trace(1, number, rare if number % 2 else {}).steps))
         if not missing:
             break
     assert missing == set()
