@@ -38,7 +38,7 @@ class Operator(Protocol):
 
     @property
     def serves_only_scripts(self) -> bool:
-        """Whether every client plays scripts, so that a script may replace the accounts."""
+        """Whether all clients are script players. Only then may a script replace the server's accounts."""
 
     def set_up(self, settings: ScriptSettings | None) -> None:
         """Give every server the settings of a script at its next start. None restores the plan's settings."""

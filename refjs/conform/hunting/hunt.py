@@ -53,7 +53,8 @@ _TIMED_SHARE: Final = 0.12
 _RESTART_SHARE: Final = 0.07
 """The share of the machine's CPU time for the search with timers, and for each search with restarts.
 
-Their traces cost several times as much as the others, and become inconclusive if the machine is overloaded.
+A trace with timers or restarts needs several times the CPU time of a plain trace. Its result is also inconclusive if
+the machine is overloaded.
 """
 _NEWS_MAX: Final = 2_000
 """The number of bytes that fit into any pipe that is ready for writing."""

@@ -197,7 +197,7 @@ def _apply(trace: Trace, edits: Sequence[_Edit]) -> Trace:
 
 
 def _without_needed_waits(trace: Trace, dropped: set[int]) -> set[int]:
-    """Keep each step that waits for the background work of a remaining step. A race would look like a difference."""
+    """Do not drop a step that waits for the server to settle. Without it, a race would look like a difference."""
     left = [step for index, step in enumerate(trace.steps) if index not in dropped]
     if not _BACKGROUND.search(msgspec.json.encode(left)):
         return dropped
