@@ -32,6 +32,22 @@ def check_batch(stream: Stream, messages: list[Publish]) -> ApiError | None:
     return None
 
 
+def check_replacing_schedule(stream: Stream, messages: list[Publish]) -> ApiError | None:
+    """Return the batch's first error if a schedule would replace an earlier message of the batch (STR-BAT-012).
+
+    The leader asks this before it proposes the batch. Replicas cannot, because older logs contain such batches.
+    """
+    if not stream.config.allow_msg_schedules:
+        return None
+    written: set[Subject] = set()
+    for index, message in enumerate(messages):
+        if message.subject in written and schedules.gets_rollup(message.body[: message.header_size]):
+            rollup = schedules.rolled_up(message, Conditions([]))
+            return check_batch(stream, [*messages[:index], rollup])
+        written.add(message.subject)
+    return None
+
+
 @final
 class _BatchChecker:
     """Checks a batch message by message, and tracks the effect that the earlier messages would have on the stream."""

@@ -186,6 +186,11 @@ def _is_schedule(store: MessageStore, scheduler: Subject) -> bool:
     return chain is None or chain.newest.find_loss() is not None or bool(get(chain.newest.headers(), _PATTERN))
 
 
+def gets_rollup(block: bytes) -> bool:
+    """Return whether a message with these headers is a schedule to which the stream adds a rollup header."""
+    return bool(get(block, _PATTERN)) and not has(block, _ROLLS_UP)
+
+
 def rolled_up(entry: Publish, conditions: Conditions) -> Publish:
     """Add a rollup header to a schedule, so that it replaces all other messages on its subject (STR-SCH-004)."""
     block = entry.body[: entry.header_size]

@@ -118,5 +118,5 @@ class BackupApi:
             return refused
         if name in self._streams.assignments:
             return table.STREAM_NAME_EXIST_RESTORE_FAILED
-        filled = rules.with_defaults(config, profile, pedantic=False)
+        filled = rules.with_defaults(config, profile, pedantic=False, others=self._streams.configs)
         return filled if isinstance(filled, ApiError) else check_filters(filled) or filled

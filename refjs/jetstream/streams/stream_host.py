@@ -51,6 +51,7 @@ from refjs.storage.body_store import LostBodyError
 from refjs.storage.disk import DiskError
 from refjs.storage.log import Log
 from refjs.stream import copying, counter, paging
+from refjs.stream.atomic_batch import check_replacing_schedule
 from refjs.stream.conditions import only_id
 from refjs.stream.copied import Copied, PassOver
 from refjs.stream.entries import (
@@ -635,13 +636,14 @@ class StreamHost(SweptStream):
         Every message in the batch gets the timestamp of the commit.
         """
         is_due = self.quota.is_watched and self.quota.is_due(sum([len(each.body) for each in messages]))
+        timestamp = self.timestamp()
+        messages = [Publish(each.subject, each.header_size, each.body, timestamp) for each in messages]
         refused = self._too_much(messages) if is_due else None
+        refused = refused or check_replacing_schedule(self.replica.stream, messages)
         if refused is not None:
             if reply:
                 self._acks.refuse(reply, refused)
             return
-        timestamp = self.timestamp()
-        messages = [Publish(each.subject, each.header_size, each.body, timestamp) for each in messages]
         self.propose(PublishBatch(messages), partial(self._acks.send_for_batch, reply, batch_id) if reply else None)
 
     def _marked(self, markers: list[Stored]) -> None:

@@ -8,6 +8,7 @@ from refjs.conform.matching import Json
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.compare import body_of
 from refjs.conform.traces.run import play_here
+from refjs.conform.traces.trace import ARCHIVE, Upload
 
 
 def error_code(trace: TraceBuilder, lane: str) -> Json:
@@ -36,3 +37,36 @@ def test_a_negative_threshold_in_the_streams_limits_counts_as_none(name: str, af
     trace.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": {name: "C"}})
     trace.wait(after_ms)
     assert error_code(trace, trace.ask("CONSUMER.INFO.%S.C")) == code
+
+
+@pytest.mark.req("STR-BAT-012")
+@pytest.mark.parametrize(("subject", "code", "stored"), [("%.a", 10111, 0), ("%.b", None, 2)])
+def test_a_batch_is_refused_if_its_schedule_would_replace_one_of_its_messages(
+    subject: str, code: int | None, stored: int
+) -> None:
+    """A schedule is a rollup of its subject, even without the header."""
+    trace = TraceBuilder()
+    trace.create(allow_atomic=True, allow_msg_schedules=True)
+    trace.publish("%.a", headers={"Nats-Batch-Id": "b", "Nats-Batch-Sequence": "1"})
+    schedule = {"Nats-Schedule": "@at 2099-01-01T00:00:00Z", "Nats-Schedule-Target": "%.t"}
+    commit = {"Nats-Batch-Id": "b", "Nats-Batch-Sequence": "2", "Nats-Batch-Commit": "1"}
+    assert error_code(trace, trace.publish(subject, headers=commit | schedule)) == code
+    info = trace.ask("STREAM.INFO.%S")
+    assert body_of(play_here(trace.trace())[info][0])["state"]["messages"] == stored
+
+
+@pytest.mark.req("STR-CFG-025", "STR-RST-001")
+def test_a_restored_mirror_serves_direct_gets_if_its_origin_does() -> None:
+    """A restore checks the configuration against the existing streams, as a create request does."""
+    trace = TraceBuilder()
+    trace.create(allow_direct=True)
+    mirror: Json = {"name": "%C", "storage": "file", "mirror": {"name": "%S"}}
+    trace.ask("STREAM.CREATE.%C", mirror)
+    archive = trace.subscribe("b%", lane=trace.lane(ARCHIVE))
+    trace.ask("STREAM.SNAPSHOT.%C", {"deliver_subject": "b%"})
+    trace.rest("%C")
+    trace.ask("STREAM.DELETE.%C")
+    restore = trace.ask("STREAM.RESTORE.%C", {"config": mirror, "state": {}})
+    trace.add(Upload(at=trace.now, lane=trace.lane("upload"), archive=archive, restore=restore))
+    info = trace.ask("STREAM.INFO.%C")
+    assert body_of(play_here(trace.trace())[info][0])["config"]["mirror_direct"] is True

@@ -65,16 +65,13 @@ _WAITING: Final = frozenset({"a full stream", "a full subject"})
 """A copy with these features waits for free space, and retries at times that differ between servers."""
 _MISCOUNTED: Final = "a stream rollup"
 """After this feature, nats-server can count a removed message as pending (docs/divergences.md)."""
-_DIFFERENT_BATCH: Final = ("schedules", "a subject transform")
-"""This pair puts a schedule on a subject that its batch has already written (docs/divergences.md)."""
 
 
 def cases() -> Iterator[Case]:
     """Yield a case for each pair of features and each way in which a message can meet both."""
     for number, pair in enumerate(combinations(_FEATURES, 2)):
         yield _together(pair, STORAGES[number % 2], is_batch=False)
-        if pair != _DIFFERENT_BATCH:
-            yield _together(pair, STORAGES[1 - number % 2], is_batch=True)
+        yield _together(pair, STORAGES[1 - number % 2], is_batch=True)
     for number, (origin, copy, field) in enumerate(product(_FEATURES, _FEATURES, ("sources", "mirror"))):
         if _is_comparable(origin, copy, field):
             yield _copied(origin, copy, field, STORAGES[number // 2 % 2])
