@@ -215,6 +215,7 @@ def filters_of(config: ConsumerConfig) -> list[str]:
 def _check_pedantic(config: ConsumerConfig, stream: StreamConfig) -> ApiError | None:
     """Return a pedantic-mode error for the first field that would need a silent correction (CON-CFG-031)."""
     limits = stream.consumer_limits
+    ack_wait = config.ack_wait or ACK_WAIT_DEFAULT_NS * (config.ack_policy in {AckPolicy.EXPLICIT, AckPolicy.ALL})
     corrections = (
         ("max_deliver must be set to -1", config.max_deliver < -1),
         ("max_waiting must not be negative", config.max_waiting < 0),
@@ -227,7 +228,7 @@ def _check_pedantic(config: ConsumerConfig, stream: StreamConfig) -> ApiError | 
         ("priority_timeout must not be negative", config.priority_timeout < 0),
         (
             "first backoff value has to equal batch AckWait",
-            config.backoff != [] and config.ack_wait != config.backoff[0],
+            config.backoff != [] and ack_wait != config.backoff[0],
         ),
         (
             "max_ack_pending must be set if it's configured in stream limits",

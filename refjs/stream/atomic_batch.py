@@ -20,6 +20,10 @@ from refjs.types.config import Discard
 from refjs.types.units import Subject
 
 _LAST_MSG_ID: Final = "Nats-Expected-Last-Msg-Id"
+_ONLY_IN_ATOMIC: Final = (
+    table.ATOMIC_PUBLISH_UNSUPPORTED_HEADER_BATCH.code,
+    table.ATOMIC_PUBLISH_CONTAINS_DUPLICATE_MESSAGE.code,
+)
 
 
 def check_batch(stream: Stream, messages: list[Publish]) -> ApiError | None:
@@ -46,6 +50,15 @@ def check_replacing_schedule(stream: Stream, messages: list[Publish]) -> ApiErro
             return check_batch(stream, [*messages[:index], rollup])
         written.add(message.subject)
     return None
+
+
+def choose_fast_error(stream: Stream, message: Publish, error: ApiError) -> ApiError:
+    """Return the error to report for a fast batch message that ``stream`` has just refused with ``error``.
+
+    If the message has several faults, the order of an atomic batch's checks decides (STR-FST-007).
+    """
+    first = check_batch(stream, [message])
+    return error if first is None or first.code in _ONLY_IN_ATOMIC else first
 
 
 @final

@@ -51,7 +51,7 @@ from refjs.storage.body_store import LostBodyError
 from refjs.storage.disk import DiskError
 from refjs.storage.log import Log
 from refjs.stream import copying, counter, paging
-from refjs.stream.atomic_batch import check_replacing_schedule
+from refjs.stream.atomic_batch import check_replacing_schedule, choose_fast_error
 from refjs.stream.conditions import only_id
 from refjs.stream.copied import Copied, PassOver
 from refjs.stream.entries import (
@@ -125,7 +125,7 @@ class StreamHost(SweptStream):
         self.pending_changes = PendingChanges()
         self._batches = AtomicBatches(engine, config.name, self.advisories, self._commit_batch, self._acks.post)
         self._fast_batches = FastBatches(
-            engine, config.name, self.propose, self._acks.post, self._acks.acknowledge_batch
+            engine, config.name, self._propose_fast, self._acks.post, self._acks.acknowledge_batch
         )
         self._sources = Sources(engine, account, self)
         self._pending_answers = PendingAnswers(engine, account, self.advisories, self.info)
@@ -629,6 +629,14 @@ class StreamHost(SweptStream):
         schedule = self.replica.stream.store.get(seq)
         if schedule is not None:
             self._scheduler.stored(schedule)
+
+    def _propose_fast(self, message: Publish, answer: Answer) -> None:
+        def decided(outcome: GroupOutcome) -> None:
+            if isinstance(outcome, Refused):
+                outcome = Refused(choose_fast_error(self.replica.stream, message, outcome.error))
+            answer(outcome)
+
+        self.propose(message, decided)
 
     def _commit_batch(self, batch_id: bytes, messages: list[Publish], reply: Subject) -> None:
         """Propose an atomic batch as one log entry, and reply after the entry is applied (STR-BAT-003).

@@ -70,3 +70,23 @@ def test_a_restored_mirror_serves_direct_gets_if_its_origin_does() -> None:
     trace.add(Upload(at=trace.now, lane=trace.lane("upload"), archive=archive, restore=restore))
     info = trace.ask("STREAM.INFO.%C")
     assert body_of(play_here(trace.trace())[info][0])["config"]["mirror_direct"] is True
+
+
+@pytest.mark.req("STR-FST-007", "STR-BAT-015")
+def test_a_fast_batch_message_with_two_faults_gets_the_error_of_an_atomic_batch() -> None:
+    """A single publish would get 10071 for the expected sequence."""
+    trace = TraceBuilder()
+    trace.create(allow_batched=True)
+    headers = {"Nats-Stream-Source": "O 1 > > a", "Nats-Expected-Last-Subject-Sequence": "1"}
+    assert error_code(trace, trace.publish_fast("%.a", "x", "b.1.fail.1.2", headers=headers)) == 10227
+
+
+@pytest.mark.req("CON-CFG-031")
+@pytest.mark.parametrize(("first", "code"), [(0, 10157), (30_000_000_000, None)])
+def test_pedantic_mode_compares_the_first_backoff_with_the_default_ack_wait(first: int, code: int | None) -> None:
+    """The request has no ``ack_wait``."""
+    trace = TraceBuilder()
+    trace.create()
+    config: Json = {"durable_name": "C", "ack_policy": "explicit", "backoff": [first]}
+    body: Json = {"stream_name": "%S", "config": config, "pedantic": True}
+    assert error_code(trace, trace.ask("CONSUMER.CREATE.%S.C", body)) == code
