@@ -51,12 +51,17 @@ class Adopt:
 
 @final
 class PublishBatch:
-    """An atomic batch of messages, which are stored together or not at all (STR-BAT-006)."""
+    """An atomic batch of messages, which are stored together or not at all (STR-BAT-006).
 
-    __slots__ = ("messages",)
+    With ``admits_rollups``, a rollup is accepted on a full subject (STR-LIM-007). It needs
+    ``Capability.STORE_FORMAT_7``.
+    """
 
-    def __init__(self, messages: list[Publish]) -> None:
+    __slots__ = ("admits_rollups", "messages")
+
+    def __init__(self, messages: list[Publish], *, admits_rollups: bool = False) -> None:
         self.messages = messages
+        self.admits_rollups = admits_rollups
 
 
 @final
@@ -106,12 +111,17 @@ class CreateConsumer:
 
 @final
 class DeleteConsumer:
-    """Delete the consumer ``name``."""
+    """Delete the consumer ``name``.
 
-    __slots__ = ("name",)
+    With ``keeps_messages``, an interest stream keeps the messages that the consumer had not acknowledged (CON-CFG-024).
+    It needs ``Capability.STORE_FORMAT_7``.
+    """
 
-    def __init__(self, name: str) -> None:
+    __slots__ = ("keeps_messages", "name")
+
+    def __init__(self, name: str, *, keeps_messages: bool = False) -> None:
         self.name = name
+        self.keeps_messages = keeps_messages
 
 
 @final
@@ -181,6 +191,8 @@ _PASS_OVER: Final = 9
 _PUBLISHES: Final = 10
 _RELEASE_FOR_CONSUMER: Final = 11
 _REMOVE_UNNEEDED: Final = 12
+_FORGET_CONSUMER: Final = 13
+_BATCH_WITH_ROLLUPS: Final = 14
 
 
 @final
@@ -235,7 +247,7 @@ def _write_rare(writer: Writer, entry: _OtherEntry) -> None:
             writer.u64(_STREAM)
             write_stream_entry(writer, entry)
         case PublishBatch():
-            writer.u64(_PUBLISH_BATCH)
+            writer.u64(_BATCH_WITH_ROLLUPS if entry.admits_rollups else _PUBLISH_BATCH)
             writer.u64(len(entry.messages))
             for message in entry.messages:
                 write_stream_entry(writer, message)
@@ -270,7 +282,7 @@ def _write_rare(writer: Writer, entry: _OtherEntry) -> None:
 def _write_removal(writer: Writer, entry: DeleteConsumer | ReleaseForConsumer | RemoveUnneeded) -> None:
     match entry:
         case DeleteConsumer():
-            writer.u64(_DELETE_CONSUMER)
+            writer.u64(_FORGET_CONSUMER if entry.keeps_messages else _DELETE_CONSUMER)
             writer.text(entry.name)
         case ReleaseForConsumer():
             writer.u64(_RELEASE_FOR_CONSUMER)
@@ -302,14 +314,15 @@ def _read_entry(reader: Reader) -> GroupEntry:
         return read_stream_entry(reader)
     if kind == _CREATE_CONSUMER:
         return CreateConsumer(reader.text(), reader.blob(), reader.i64())
-    if kind in {_DELETE_CONSUMER, _RELEASE_FOR_CONSUMER, _REMOVE_UNNEEDED}:
+    if kind in {_DELETE_CONSUMER, _FORGET_CONSUMER, _RELEASE_FOR_CONSUMER, _REMOVE_UNNEEDED}:
         return _read_removal(reader, kind)
     if kind == _FOR_CONSUMER:
         return ForConsumer(reader.text(), read_consumer_entry(reader))
     if kind == _ADOPT:
         return Adopt(reader.blob(), reader.u64(), reader.i64())
-    if kind == _PUBLISH_BATCH:
-        return PublishBatch([_read_publish(reader) for _ in range(reader.count())])
+    if kind in {_PUBLISH_BATCH, _BATCH_WITH_ROLLUPS}:
+        batch = [_read_publish(reader) for _ in range(reader.count())]
+        return PublishBatch(batch, admits_rollups=kind == _BATCH_WITH_ROLLUPS)
     if kind == _PUBLISHES:
         return Publishes([_read_publish(reader) for _ in range(reader.count())])
     if kind == _RESTORE_PART:
@@ -323,8 +336,8 @@ def _read_entry(reader: Reader) -> GroupEntry:
 
 
 def _read_removal(reader: Reader, kind: int) -> DeleteConsumer | ReleaseForConsumer | RemoveUnneeded:
-    if kind == _DELETE_CONSUMER:
-        return DeleteConsumer(reader.text())
+    if kind in {_DELETE_CONSUMER, _FORGET_CONSUMER}:
+        return DeleteConsumer(reader.text(), keeps_messages=kind == _FORGET_CONSUMER)
     if kind == _RELEASE_FOR_CONSUMER:
         name, end = reader.text(), reader.u64()
         return ReleaseForConsumer(name, reader.u64(), end)

@@ -159,7 +159,7 @@ class Replica:
             case CreateConsumer():
                 return self._create_consumer(entry)
             case DeleteConsumer():
-                return self._delete_consumer(entry.name)
+                return self._delete_consumer(entry)
             case _:
                 return self._apply_removal(entry)
 
@@ -241,7 +241,7 @@ class Replica:
         return self.stream.config.retention is not Retention.INTEREST or bool(self.interested(subject))
 
     def _publish_batch(self, entry: PublishBatch) -> BatchStored | Refused:
-        error = check_batch(self.stream, entry.messages)
+        error = check_batch(self.stream, entry.messages, admits_rollups=entry.admits_rollups)
         if error is not None:
             for message in entry.messages:
                 self.stream.store.add_stray(message.location)
@@ -473,14 +473,16 @@ class Replica:
         self._notify_removed()
         return Removed(before - len(self.stream.store))
 
-    def _delete_consumer(self, name: str) -> ConsumerGone:
+    def _delete_consumer(self, entry: DeleteConsumer) -> ConsumerGone:
+        name = entry.name
         consumer = self.consumers.pop(name, None)
         if consumer is None:
             return ConsumerGone(found=False)
         self._unindex(consumer)
         self._strayed.pop(name, None)
         self.late_counts.forget(consumer)
-        if self.stream.config.retention is Retention.INTEREST:  # ``without`` visits every consumer.
+        # ``without`` visits every consumer.
+        if self.stream.config.retention is Retention.INTEREST and not entry.keeps_messages:
             retention.consumer_deleted(self.stream, self.without(name), was_last=not self.consumers)
         self._notify_removed()
         return ConsumerGone(found=True)

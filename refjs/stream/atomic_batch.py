@@ -26,9 +26,12 @@ _ONLY_IN_ATOMIC: Final = (
 )
 
 
-def check_batch(stream: Stream, messages: list[Publish]) -> ApiError | None:
-    """Return the error that prevents ``stream`` from storing ``messages`` as one batch, or None."""
-    checker = _BatchChecker(stream)
+def check_batch(stream: Stream, messages: list[Publish], *, admits_rollups: bool = True) -> ApiError | None:
+    """Return the error that prevents ``stream`` from storing ``messages`` as one batch, or None.
+
+    Without ``admits_rollups``, a rollup on a full subject is refused, as it was in the logs of store format 6.
+    """
+    checker = _BatchChecker(stream, admits_rollups=admits_rollups)
     for message in messages:
         error = checker.check(message)
         if error is not None:
@@ -65,8 +68,9 @@ def choose_fast_error(stream: Stream, message: Publish, error: ApiError) -> ApiE
 class _BatchChecker:
     """Checks a batch message by message, and tracks the effect that the earlier messages would have on the stream."""
 
-    def __init__(self, stream: Stream) -> None:
+    def __init__(self, stream: Stream, *, admits_rollups: bool) -> None:
         self._stream = stream
+        self._admits_rollups = admits_rollups
         self._count = 0
         self._bytes = 0
         self._written: dict[Subject, int] = {}
@@ -102,7 +106,7 @@ class _BatchChecker:
             )
         rolls_up = stream.passes_full_subject(conditions)
         error = error or _error(stream.check_room(message, rolls_up=rolls_up, in_batch=True))
-        return error or self._check_room(message)
+        return error or self._check_room(message, is_exempt=rolls_up and self._admits_rollups)
 
     def _check_size(self, message: Publish) -> ApiError | None:
         """Reject the message if the stream is sealed or the headers are too large.
@@ -173,7 +177,7 @@ class _BatchChecker:
             return table.STREAM_ROLLUP_FAILED.filled("batch rollup all invalid")
         return None
 
-    def _check_room(self, message: Publish) -> ApiError | None:
+    def _check_room(self, message: Publish, *, is_exempt: bool) -> ApiError | None:
         """Under ``discard: new``, reject a message if earlier messages of the batch fill the stream (STR-LIM-004)."""
         config, store = self._stream.config, self._stream.store
         if config.discard is not Discard.NEW:
@@ -184,7 +188,7 @@ class _BatchChecker:
             return table.STREAM_STORE_FAILED.filled("maximum messages exceeded")
         if 0 < config.max_bytes < store.bytes + self._bytes + self._size(message):
             return table.STREAM_STORE_FAILED.filled("maximum bytes exceeded")
-        if config.discard_new_per_subject and held >= config.max_msgs_per_subject:
+        if config.discard_new_per_subject and held >= config.max_msgs_per_subject and not is_exempt:
             return table.STREAM_STORE_FAILED.filled("maximum messages per subject exceeded")
         return None
 

@@ -30,6 +30,8 @@ class Capability(Enum):
     """The log entry that erases a message together with its ID (``stream.entries.DeleteMessage.conceals_id``)."""
     REPLICA_NOTES = "replica-notes"
     """The frame with which replicas fetch messages and entries from each other (``cluster.messages.ReplicaNote``)."""
+    STORE_FORMAT_7 = "store-format-7"
+    """The log entries with ``DeleteConsumer.keeps_messages`` and ``PublishBatch.admits_rollups``."""
 
 
 Capabilities: TypeAlias = frozenset[Capability]

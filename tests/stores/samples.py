@@ -110,6 +110,22 @@ def fill(ask: Ask, replicas: int, storage: str = "file", *, sweeps: bool = True)
     if storage == "file":
         compress(ask, kept_as)
         leave_strays(ask, kept_as)
+        use_format_7(ask, kept_as)
+
+
+def use_format_7(ask: Ask, kept_as: Json) -> None:
+    """Store a batch that rolls up a full subject, and a message for a consumer that the next restart loses."""
+    config: Json = {"name": "FULL", "subjects": ["full"], "allow_atomic": True, "allow_rollup_hdrs": True, **kept_as}
+    config |= {"discard": "new", "discard_new_per_subject": True, "max_msgs_per_subject": 1}
+    assert "error" not in api(ask, "STREAM.CREATE.FULL", config)
+    ask("full", b"old", b"")
+    fields = [(b"Nats-Batch-Id", b"b"), (b"Nats-Batch-Sequence", b"1"), (b"Nats-Batch-Commit", b"1")]
+    ask("full", b"new", headers.build(b"", [*fields, (b"Nats-Rollup", b"sub")]))
+    if kept_as["num_replicas"] == 1:
+        assert "error" not in api(ask, "STREAM.CREATE.KEPT", {"name": "KEPT", "retention": "interest", **kept_as})
+        consumer = {"durable_name": "lost", "ack_policy": "explicit", "mem_storage": True}
+        assert "error" not in api(ask, "CONSUMER.CREATE.KEPT.lost", {"stream_name": "KEPT", "config": consumer})
+        ask("KEPT", b"kept", b"")
 
 
 def leave_strays(ask: Ask, kept_as: Json) -> None:
@@ -213,7 +229,7 @@ def write(folder: Path) -> None:
             disks = {"n1": MemoryDisk()}
             ask = lone(disks["n1"], kind)
             fill(ask, 1, sweeps=kind == "alone")
-            said = told(ask)
+            said = told(lone(disks["n1"], kind, EPOCH + 10 * SECOND))
         else:
             net = cluster(keys=keys_of(kind), compact_entries=25, retain_entries=5, in_parts=True)
             ask = joined(net)

@@ -3,6 +3,7 @@
 ``version_1`` was written by commit 786e1ac, with the program in ``samples``; ``version_2`` has removals in parts, too,
 ``version_3`` an index in columns, and ``version_4`` messages of streams in memory beside the logs of their groups.
 ``version_5`` has salted checksums, Raft log files as segments, compact index pages and compressed segments.
+``version_7`` adds only two kinds of log entry, so it has two samples.
 A version that stores something in another way adds a folder, and a line to docs/durability.md; the older folders stay.
 """
 

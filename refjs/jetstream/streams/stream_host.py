@@ -72,7 +72,8 @@ from refjs.stream.entries import (
     TrimRange,
 )
 from refjs.stream.store import stored_size
-from refjs.types.config import StorageKind, StreamConfig
+from refjs.types.capability import Capability
+from refjs.types.config import Retention, StorageKind, StreamConfig
 from refjs.types.json_text import quote
 from refjs.types.log_line import Level
 from refjs.types.message import LostMessage, Message
@@ -179,8 +180,9 @@ class StreamHost(SweptStream):
 
     def _start_serving(self) -> None:
         forgotten, self._forgotten = self._forgotten, []
+        keeps = self.replica.stream.config.retention is Retention.INTEREST and self._all_read_format_7()
         for name in forgotten:
-            self.propose(DeleteConsumer(name))
+            self.propose(DeleteConsumer(name, keeps_messages=keeps))
         self._listen()
         for consumer in self.replica.consumers.values():
             self._serve(consumer)
@@ -652,7 +654,12 @@ class StreamHost(SweptStream):
             if reply:
                 self._acks.refuse(reply, refused)
             return
-        self.propose(PublishBatch(messages), partial(self._acks.send_for_batch, reply, batch_id) if reply else None)
+        admits_rollups = self.replica.stream.config.discard_new_per_subject and self._all_read_format_7()
+        answer = partial(self._acks.send_for_batch, reply, batch_id) if reply else None
+        self.propose(PublishBatch(messages, admits_rollups=admits_rollups), answer)
+
+    def _all_read_format_7(self) -> bool:
+        return self.engine.cluster_view.all_understand(Capability.STORE_FORMAT_7, self.assignment.group)
 
     def _marked(self, markers: list[Stored]) -> None:
         """Wake consumers for the delete markers that expiry created, and republish the markers if configured."""

@@ -90,3 +90,33 @@ def test_pedantic_mode_compares_the_first_backoff_with_the_default_ack_wait(firs
     config: Json = {"durable_name": "C", "ack_policy": "explicit", "backoff": [first]}
     body: Json = {"stream_name": "%S", "config": config, "pedantic": True}
     assert error_code(trace, trace.ask("CONSUMER.CREATE.%S.C", body)) == code
+
+
+@pytest.mark.req("STR-LIM-007", "STR-BAT-014")
+@pytest.mark.parametrize(("rollup", "code"), [({"Nats-Rollup": "sub"}, None), ({}, 10077)])
+def test_a_batch_may_write_to_a_full_subject_only_with_a_rollup(rollup: dict[str, str], code: int | None) -> None:
+    """The rule is the same as for a single publish."""
+    trace = TraceBuilder()
+    limits = {"discard": "new", "discard_new_per_subject": True, "max_msgs_per_subject": 1}
+    trace.create(allow_atomic=True, allow_rollup_hdrs=True, **limits)
+    trace.publish("%.a")
+    commit = {"Nats-Batch-Id": "b", "Nats-Batch-Sequence": "1", "Nats-Batch-Commit": "1"}
+    assert error_code(trace, trace.publish("%.a", headers=commit | rollup)) == code
+
+
+@pytest.mark.req("CON-CFG-024")
+@pytest.mark.parametrize("has_sibling", [False, True])
+def test_an_interest_stream_keeps_the_messages_of_a_consumer_that_a_restart_loses(*, has_sibling: bool) -> None:
+    """The consumer gets them if the application creates it again, also after the log has been replayed once more."""
+    trace = TraceBuilder()
+    trace.create(storage="file", retention="interest")
+    config: Json = {"durable_name": "C", "ack_policy": "explicit", "mem_storage": True}
+    trace.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": config})
+    if has_sibling:
+        sibling: Json = {"durable_name": "D", "ack_policy": "explicit", "filter_subject": "%.b"}
+        trace.ask("CONSUMER.CREATE.%S.D", {"stream_name": "%S", "config": sibling})
+    trace.publish("%.a")
+    trace.restart()
+    trace.restart(kill=True)
+    created = trace.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": config})
+    assert body_of(play_here(trace.trace())[created][0])["num_pending"] == 1
