@@ -52,7 +52,7 @@ def start_command(binary: Path) -> str:
     return f"{shlex.quote(str(binary.resolve()))} -c {{config}}"
 
 
-def find_repeated(findings: Sequence[Finding], release: str, binary: Path) -> set[int]:
+def find_repeated(findings: Sequence[Finding], passed: set[str], release: str, binary: Path) -> set[int]:
     """Return the indexes of the findings that another release shows too."""
     repeated = set[int]()
 
@@ -63,7 +63,7 @@ def find_repeated(findings: Sequence[Finding], release: str, binary: Path) -> se
 
     for need in Need:
         with suppress(TargetError), OwnedServer(start_command(binary)) as server:
-            target = Target(server.target, profile(release), strict=False, at_first=64)
+            target = Target(server.target, profile(release), strict=False, at_first=64, passed=passed)
             target = target.owning(server)._replace(factors=RESTARTING) if need is Need.RESTARTS else target
             with closing(Scheduler(target.comparison(need))) as scheduler:
                 scheduler.run(play(index) for index, each in enumerate(findings) if need_of(each.trace) is need)
@@ -84,7 +84,7 @@ def hunt_release(release: str, binaries: Mapping[str, Path], seed: int, seconds:
     )
     with ProcessPoolExecutor(_AT_A_TIME) as pool:
         later = [*binaries][1:]
-        shown = [*pool.map(partial(find_repeated, hunt.differences), later, map(binaries.get, later))]
+        shown = [*pool.map(partial(find_repeated, hunt.differences, hunt.passed), later, map(binaries.get, later))]
     found = [Difference(each.trace, "crash") for each in hunt.results.failures if each.fatal and each.trace]
     for index, finding in enumerate(hunt.differences):
         lasts = [name for name, indexes in zip(later, shown, strict=True) if index in indexes]

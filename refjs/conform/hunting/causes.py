@@ -12,6 +12,7 @@ from refjs.conform.hunting import known_bugs
 from refjs.conform.hunting.symptoms import features, name_of, step_of, symptom_of
 from refjs.conform.matching import Json
 from refjs.conform.traces.compare import is_creation_time
+from refjs.conform.traces.differences import passable_field
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Request, Step, Trace
 
@@ -21,6 +22,8 @@ _VARIANTS: Final = 10
 """The number of differences with one symptom after which a search spends no more time on that symptom."""
 _KNOWN_VARIANTS: Final = 3
 """The same limit for differences that match a known bug of nats-server."""
+_COMMON: Final = 8
+"""The number of traces with the same difference after which a search looks past that difference."""
 
 
 @final
@@ -32,7 +35,7 @@ class Cause:
         self.minimal = minimal
         self.explains = 1
         self.symptom = symptom_of(finding)
-        self.is_known_bug = known_bugs.match(finding) is not None
+        self.bug = known_bugs.match(finding, is_shrunk=minimal)
         # No setting affects a creation time, so one trace explains all others with that symptom.
         self.parts = frozenset[str]() if is_creation_time(finding.mismatch) else features(finding.trace.steps)
 
@@ -46,6 +49,8 @@ class Causes:
         self._of_others: list[Cause] = []
         self.unexamined = 0
         """The number of differences that were dropped without being shrunk or attributed to a known one."""
+        self.passed: set[str] = set()
+        """The response fields that differ so often that they would hide the other differences of many traces."""
 
     def __iter__(self) -> Iterator[Cause]:
         return iter(self._all)
@@ -66,17 +71,19 @@ class Causes:
         known = self.find(finding)
         if known is not None:
             known.explains += 1
+            if known.explains >= _COMMON and (field := passable_field(finding.mismatch)):
+                self.passed.add(field)
         return known
 
     def is_exhausted(self, finding: Finding) -> bool:
         """Return whether the limit on differences with the symptom of ``finding`` has been reached.
 
-        Known bugs have a lower limit. It applies only to traces that match a known bug, so it hides no other trace.
+        Known bugs have a lower limit. It applies only to traces that match the same bug, so it hides no other trace.
         """
-        symptom, may_be_known = symptom_of(finding), known_bugs.match(finding) is not None
-        same = (cause for cause in self._all if cause.symptom == symptom)
-        known = [cause.is_known_bug for cause in same]
-        return known.count(False) >= _VARIANTS or (may_be_known and known.count(True) >= _KNOWN_VARIANTS)
+        symptom = symptom_of(finding)
+        bugs = [cause.bug for cause in (*self._all, *self._of_others) if cause.symptom == symptom]
+        alike = [bug for bug in bugs if bug is not None and bug.explains(finding.trace, " ".join(symptom))]
+        return bugs.count(None) >= _VARIANTS or len(alike) >= _KNOWN_VARIANTS
 
     def add(self, finding: Finding, *, minimal: bool) -> Cause | None:
         """Record a confirmed difference. Return None if it repeats a known one."""

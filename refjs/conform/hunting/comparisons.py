@@ -11,7 +11,7 @@ import re
 import secrets
 import time
 from abc import abstractmethod
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, NamedTuple, TypeAlias, final
 
@@ -103,6 +103,8 @@ class Target(NamedTuple):
     """A function that starts the server with an empty store and its default settings."""
     expect: Callable[[Trace, Profile], Observations] = try_here
     """A function that returns the replies of refjs to a trace."""
+    passed: Collection[str] = ()
+    """The fields of a response whose differences count only if nothing else differs. A hunt adds to them."""
 
     def owning(self, server: OwnedServer) -> Target:
         """Return a copy that can restart and reconfigure ``server``."""
@@ -284,7 +286,9 @@ class InSteps(_Concurrent):
 
         def evaluate(recording: Recording) -> Finding | None:
             expected, actual = said(ours), said(observe(recording))
-            found = find_all(trace, target.profile, expected, actual, ANY_TIME, strict=target.strict)
+            found = find_all(
+                trace, target.profile, expected, actual, ANY_TIME, strict=target.strict, passed=target.passed
+            )
             if not found:
                 return None
             is_late = is_outlived(trace, recording, found[0].lane)
@@ -308,7 +312,15 @@ def _find_timed(target: Target, trace: Trace, speed: int, recording: Recording, 
     """Compare the recording of a slowed-down trace with refjs. The returned finding holds the original trace."""
     factor = target.factors[speed]
     jitter = jitter and speed != FAST
-    finding = find(stretched(trace, factor), recording, factor, target.profile, jitter=jitter, strict=target.strict)
+    finding = find(
+        stretched(trace, factor),
+        recording,
+        factor,
+        target.profile,
+        jitter=jitter,
+        strict=target.strict,
+        passed=target.passed,
+    )
     return finding and finding._replace(trace=trace)
 
 
@@ -332,6 +344,20 @@ class InTime(_Concurrent):
             return finding and finding._replace(inconclusive=late)
 
         return _OnSchedule(stretched(trace, factor)), evaluate
+
+
+def play_on_schedule(target: Target, traces: Sequence[Trace], prefixes: Sequence[str] = ()) -> list[Recording]:
+    """Play ``traces`` together without comparing the replies. Raise ``TargetError`` if the server fails meanwhile."""
+    link, prefixes = SocketLink(target.url), prefixes or [_new_prefix() for _ in traces]
+    try:
+        recordings = play(link, traces, prefixes, _clock_offset(), target.restart, checks=True, login=setups.login)
+    finally:
+        link.close_all()
+    if any(LOST in each.errors for each in recordings):
+        check_alive(target.url)
+    if target.reset is not None and any(map(setups_of, traces)):
+        target.reset()
+    return recordings
 
 
 @final
@@ -360,17 +386,7 @@ class Interrupted(Comparison):
         chosen = {prefix: self._next.pop(prefix) for prefix in self._choose()}
         batch = {prefix: (trace, max(speed, FAST)) for prefix, (trace, speed) in chosen.items()}
         slower = [stretched(trace, target.factors[speed]) for trace, speed in batch.values()]
-        link = SocketLink(target.url)
-        try:
-            recordings = play(
-                link, slower, list(batch), _clock_offset(), target.restart, checks=True, login=setups.login
-            )
-        finally:
-            link.close_all()
-        if any(LOST in each.errors for each in recordings):
-            check_alive(target.url)
-        if target.reset is not None and any(map(setups_of, slower)):
-            target.reset()
+        recordings = play_on_schedule(target, slower, list(batch))
         return {each.prefix: _find_timed(target, *batch[each.prefix], each, jitter=True) for each in recordings}
 
     def _choose(self) -> list[str]:

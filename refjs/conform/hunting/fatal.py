@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from refjs.conform.hunting.comparisons import UNSTRETCHED, Target, check_alive
+from refjs.conform.hunting.comparisons import UNSTRETCHED, Target, check_alive, play_on_schedule
 from refjs.conform.hunting.scheduler import Batch, Scheduler, Task
 from refjs.conform.hunting.scripts import Need, need_of
 from refjs.conform.hunting.shrink import shrink_while
@@ -27,13 +27,13 @@ def find_fatal(server: OwnedServer, suspects: Sequence[Trace], is_over: Callable
     The traces are first tried without their pauses and restarts, because most crashes need neither. The server is
     running again when this function returns.
     """
-    _revive(server)
+    server.reset()
     hurried = [_hurried(each) for each in suspects]
-    if hurried and not is_over() and _crashes(server, hurried, Need.TIME):
-        found = _bisect(hurried, lambda traces: not is_over() and _crashes(server, traces, Need.TIME))
+    if hurried and not is_over() and _crashes(server, hurried, play_on_schedule):
+        found = _bisect(hurried, lambda traces: not is_over() and _crashes(server, traces, play_on_schedule))
         if found is not None:
             return found
-    return _bisect(suspects, lambda traces: not is_over() and _crashes(server, traces))
+    return _bisect(suspects, lambda traces: not is_over() and _crashes(server, traces, play_together))
 
 
 def _hurried(trace: Trace) -> Trace:
@@ -52,34 +52,23 @@ def _bisect(suspects: Sequence[Trace], crashes: Callable[[Sequence[Trace]], bool
     return shrink_while(suspects[0], lambda trace: crashes([trace]))
 
 
-def _revive(server: OwnedServer) -> None:
-    """Restart ``server``. Use an empty store if a trace has configured it, or if it fails to start with its store."""
-    try:
-        if not server.configured:
-            server.restart(kill=True)
-            return
-    except TargetError:
-        pass
-    server.reset()
-
-
-def play_together(target: Target, traces: Sequence[Trace], least: Need = Need.NOTHING) -> None:
+def play_together(target: Target, traces: Sequence[Trace]) -> None:
     """Play ``traces`` concurrently and ignore any differences. Raise ``TargetError`` if the server fails meanwhile."""
 
     def play_once() -> Task[None]:
         yield Batch(traces)
 
     target = target._replace(factors=UNSTRETCHED, at_first=len(traces))
-    with closing(Scheduler(target.comparison(max((least, *map(need_of, traces)), key=list(Need).index)))) as scheduler:
+    with closing(Scheduler(target.comparison(max(map(need_of, traces), key=list(Need).index)))) as scheduler:
         scheduler.run(iter([play_once()]))
 
 
-def _crashes(server: OwnedServer, traces: Sequence[Trace], least: Need = Need.NOTHING) -> bool:
-    """Play ``traces`` and return whether the server crashed or hung. A failed server is restarted."""
+def _crashes(server: OwnedServer, traces: Sequence[Trace], play: Callable[[Target, Sequence[Trace]], object]) -> bool:
+    """Play ``traces`` and return whether the server crashed or hung. A failed server starts again empty."""
     try:
-        play_together(Target(server.target).owning(server), traces, least)
+        play(Target(server.target).owning(server), traces)
         check_alive(server.target)
     except TargetError:
-        _revive(server)
+        server.reset()
         return True
     return False

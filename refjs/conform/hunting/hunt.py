@@ -86,6 +86,8 @@ class Hunt:
     results: Results = field(default_factory=Results)
     deviations: list[Deviation] = field(default_factory=list)
     """The findings so far."""
+    passed: set[str] = field(default_factory=set)
+    """The response fields whose differences the searches looked past."""
     differences: list[Finding] = field(default_factory=list)
     """Every confirmed difference in a trace, before known bugs are recognised and the others are grouped."""
     played: int = 0
@@ -319,6 +321,7 @@ class Hunt:
     def _note_done(self, done: Done, caught: Sequence[Trace]) -> None:
         self.played, self.random = self.played + done.played, self.random + done.random
         self._dropped.update(done.dropped)
+        self.passed |= done.passed
         self.results.random_traces.append({"need": done.need.name, "part": done.part.name, "count": done.random})
         explains = dict(zip(map(id, caught), done.explains, strict=False))
         self._of_traces = [

@@ -34,6 +34,7 @@ from refjs.conform.reports.summary import sentence
 from refjs.conform.run import Outcome, Verdict, probe, token_of
 from refjs.conform.traces import trace
 from refjs.conform.traces.builder import Case
+from refjs.conform.traces.differences import passable_field
 from refjs.conform.traces.run import Finding
 from refjs.terminal import printable
 from refjs.types.profile import profile
@@ -148,7 +149,7 @@ def _of_trace(test: Mapping[str, Any], url: str | None, start: str | None) -> At
             if test["symptom"][1] == "crash":
                 play_together(target, traces)
             else:
-                finding = next(_play(target, played, need), None)
+                finding = _play_past_others(target, played, need, test)
         except TargetError as failed:
             error = str(failed)
         if not is_alive(address):
@@ -161,6 +162,17 @@ def _of_trace(test: Mapping[str, Any], url: str | None, start: str | None) -> At
     if finding.inconclusive:
         return Attempt(Result.UNDECIDED, "The two runs disagreed, or the machine was too busy. Try again.")
     return _judged(test, failures.of_trace(finding, Case("", "", (), played)), is_complete=False)
+
+
+def _play_past_others(target: Target, played: trace.Trace, need: Need, test: Mapping[str, Any]) -> Finding | None:
+    """Play a trace, and play it again without each field that differs before the reproduction's own difference."""
+    while (finding := next(_play(target, played, need), None)) is not None:
+        field = passable_field(finding.mismatch)
+        found = failures.of_trace(finding, Case("", "", (), played))
+        if not field or field in target.passed or _judged(test, found, is_complete=False).result is Result.SHOWN:
+            break
+        target = target._replace(passed=(*target.passed, field))
+    return finding
 
 
 def _play(target: Target, played: trace.Trace, need: Need) -> Iterator[Finding]:

@@ -117,6 +117,8 @@ class Done(NamedTuple):
     """The number of other differences that were not reported, by reason."""
     random: int = 0
     """The number of random traces that were started."""
+    passed: frozenset[str] = frozenset()
+    """The response fields whose differences the search looked past."""
 
 
 Message: TypeAlias = Caught | Fatal | Stopped | Untried | Done | InternalError
@@ -170,7 +172,7 @@ class Searcher:
             explains = tuple(cause.explains for cause in self._causes)
             left, unexamined = len(self._generated), self._causes.unexamined
             done = Done(task.need, self._played, explains, left, unexamined, task.part, self._unconfirmed)
-            self._send(done._replace(dropped=self._dropped, random=self._random))
+            self._send(done._replace(dropped=self._dropped, random=self._random, passed=frozenset(self._causes.passed)))
 
     def _is_over(self, reserve: float = 0.0) -> bool:
         return time.monotonic() > self._began + self._task.seconds - reserve or os.getppid() != self._parent
@@ -188,7 +190,7 @@ class Searcher:
             chosen = generated(task.need, target.profile, task.seed, task.part)
             self._generated += self._possible(server, task.selection.of_generated(chosen))
         drawn = RandomCases(task.need, task.seed, target.profile, task.part, task.selection.lacking_options())
-        target = target._replace(expect=drawn.expect, at_first=_TIMED_AT_FIRST)
+        target = target._replace(expect=drawn.expect, at_first=_TIMED_AT_FIRST, passed=self._causes.passed)
         scheduler = Scheduler(target.comparison(task.need))
         triage = Triage(scheduler, self._causes, self._send_cause)
         reserve = min(_RESERVE * task.seconds, _RESERVE_MAX)

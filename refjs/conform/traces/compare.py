@@ -23,6 +23,7 @@ from refjs.conform.matching import Json
 from refjs.conform.traces.player import Heard, Recording
 from refjs.conform.traces.trace import MARK
 from refjs.types.profile import DEFAULT, Profile
+from refjs.types.time_text import TimeTextError, parse_time
 from refjs.types.units import MILLISECOND, SECOND, Nanos
 from refjs.wire.client import MsgReceived
 
@@ -45,6 +46,8 @@ ANY_TIME: Final = 1 << 62
 """A tolerance that is large enough to disable the comparison of times."""
 
 _CREATED: Final = "created"
+_ECHOED_TIMES: Final = (".opt_start_time", ".pause_until")
+"""The times that come from a request. nats-server repeats their UTC offset, and refjs converts them to UTC."""
 _EVENTS: Final = ("io.nats.jetstream.advisory.", "io.nats.jetstream.metric.")
 _STATUS: Final = re.compile(r"NATS/1\.0 (\d+) ?([^\r]*)(.*)", re.DOTALL)
 _MOMENT: Final = re.compile(r"@(-?\d+)")
@@ -371,12 +374,21 @@ def _is_reworded(ours: str, theirs: str, location: str) -> bool:
     path = location.partition("].")[2]
     if not path:
         return imitation.of_error_line(f"-ERR {ours}", f"-ERR {theirs}") is not None
+    if path.endswith(_ECHOED_TIMES) and _is_same_instant(ours, theirs):
+        return True
     if path != "headers":
         return imitation.of_value(path, ours, theirs) is not None
     expected, actual = _STATUS.fullmatch(ours), _STATUS.fullmatch(theirs)
     if expected is None or actual is None or expected.group(1, 3) != actual.group(1, 3):
         return False
     return imitation.of_value("description", expected[2], actual[2]) is not None
+
+
+def _is_same_instant(ours: str, theirs: str) -> bool:
+    try:
+        return parse_time(ours) == parse_time(theirs)
+    except TimeTextError:
+        return False
 
 
 def _same_text(ours: str, theirs: str, tolerance: int) -> bool:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Collection
 from typing import Final
 
 from refjs.conform.matching import Json
@@ -18,13 +19,25 @@ The info requests that follow compare those values.
 _PAGES: Final = ("streams", "consumers")
 _PROGRESS: Final = ("mirror", "sources", "delivered", "ack_floor")
 _INDEX: Final = re.compile(r"\[(\d+)\]")
+_FIELD: Final = re.compile(r"\[\d+\]\.json\.(?!state|delivered|num_|error|seq|purged|total|message)(\w+)")
+"""Matches a top-level field of a response, unless it shows which messages are stored or delivered."""
 _PULL: Final = "$JS.API.CONSUMER.MSG.NEXT."
 
 
-def find_all(
-    trace: Trace, profile: Profile, ours: Observations, theirs: Observations, tolerance: int, *, strict: bool
+def find_all(  # noqa: PLR0913 (independent options)
+    trace: Trace,
+    profile: Profile,
+    ours: Observations,
+    theirs: Observations,
+    tolerance: int,
+    *,
+    strict: bool,
+    passed: Collection[str] = (),
 ) -> list[Mismatch]:
-    """Return the first difference in each lane. The earliest comes first, because it may have caused the others."""
+    """Return the first difference in each lane. The earliest comes first, because it may have caused the others.
+
+    Differences in the response fields ``passed`` are returned only if nothing else differs.
+    """
     if compare_as(profile, ours, theirs, tolerance, strict=strict) is None:
         return []
     ours, theirs = _settled(ours), _settled(theirs)
@@ -32,7 +45,26 @@ def find_all(
         compare_as(profile, {lane: ours.get(lane, [])}, {lane: theirs.get(lane, [])}, tolerance, strict=strict)
         for lane in dict.fromkeys([*ours, *theirs])
     )
-    return sorted(filter(None, found), key=lambda each: (is_creation_time(each), time_of(trace, ours, each)))
+    ordered = sorted(filter(None, found), key=lambda each: (is_creation_time(each), time_of(trace, ours, each)))
+    if ordered and passable_field(ordered[0]) in passed:
+        ours, theirs = _without_fields(ours, passed), _without_fields(theirs, passed)
+        return find_all(trace, profile, ours, theirs, tolerance, strict=strict) or ordered
+    return ordered
+
+
+def passable_field(mismatch: Mismatch) -> str:
+    """Return the response field that differs, or an empty string if the later replies probably depend on it."""
+    found = _FIELD.match(mismatch.place)
+    return found[1] if found else ""
+
+
+def _without_fields(lanes: Observations, names: Collection[str]) -> Observations:
+    def strip(message: Json) -> Json:
+        if not isinstance(message, dict) or not isinstance(body := message.get("json"), dict):
+            return message
+        return {**message, "json": {name: each for name, each in body.items() if name not in names}}
+
+    return {lane: [*map(strip, heard)] for lane, heard in lanes.items()}
 
 
 def _settled(lanes: Observations) -> Observations:

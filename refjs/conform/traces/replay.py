@@ -6,6 +6,7 @@ traces can therefore run concurrently, even if the load delays their steps.
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from functools import partial
 from itertools import chain
 from typing import Final
@@ -31,14 +32,21 @@ _LATE_TIMERS: Final = (350, 700, 1100)
 """The rates of nats-server timer drift to simulate, each given as the number of ms after which a timer is 1 ms late."""
 
 
-def find(
-    trace: Trace, recording: Recording, factor: int, profile: Profile = DEFAULT, *, jitter: bool, strict: bool = True
+def find(  # noqa: PLR0913 (independent options)
+    trace: Trace,
+    recording: Recording,
+    factor: int,
+    profile: Profile = DEFAULT,
+    *,
+    jitter: bool,
+    strict: bool = True,
+    passed: Collection[str] = (),
 ) -> Finding | None:
     """Return the first difference between a server's recorded replies and the replies of refjs, or None.
 
     ``factor`` is the factor by which the trace was slowed down. With ``jitter``, a difference is ignored if refjs
-    matches the server after the steps are shifted by a few milliseconds. ``strict`` has the same meaning as for
-    ``compare``.
+    matches the server after the steps are shifted by a few milliseconds. ``strict`` and ``passed`` are passed on
+    to ``find_all``.
     """
     played = at_times(trace, recording)
     restarts, tolerance = bool(recording.absences), factor * TOLERANCE
@@ -50,7 +58,7 @@ def find(
         ours = said(try_here(played, profile), restarts=restarts)
         known = corrected(ours, theirs, tolerance, killed=recording.killed or reencrypts(trace)) if restarts else theirs
         expected, actual = after_conversion(trace, ours), after_conversion(trace, known)
-        return ours, find_all(played, profile, expected, actual, leeway, strict=strict)
+        return ours, find_all(played, profile, expected, actual, leeway, strict=strict, passed=passed)
 
     ours, mismatches = differs(played)
     if not mismatches:

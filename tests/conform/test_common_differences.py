@@ -1,0 +1,63 @@
+"""A difference that many traces show must not hide the other differences of those traces."""
+
+from __future__ import annotations
+
+import pytest
+
+from refjs.conform.hunting.causes import Causes
+from refjs.conform.matching import Json
+from refjs.conform.traces.builder import TraceBuilder
+from refjs.conform.traces.compare import ANY_TIME, Mismatch, Observations, compare
+from refjs.conform.traces.differences import find_all
+from refjs.conform.traces.run import Finding
+from refjs.conform.traces.trace import Trace
+from refjs.types.profile import DEFAULT
+
+
+def _consumer_info(floor: int, pending: int) -> Observations:
+    return {"info": [{"at": "@0", "json": {"ack_floor": {"stream_seq": floor}, "num_pending": pending}}]}
+
+
+@pytest.mark.parametrize(
+    ("passed", "pending", "place"),
+    [((), 9, "ack_floor.stream_seq"), (("ack_floor",), 9, "num_pending"), (("ack_floor",), 1, "ack_floor.stream_seq")],
+)
+def test_a_passed_field_is_reported_only_if_nothing_else_differs(
+    passed: tuple[str, ...], pending: int, place: str
+) -> None:
+    """The ack floor differs in all three cases."""
+    ours, theirs = _consumer_info(4, 1), _consumer_info(0, pending)
+    found = find_all(Trace(steps=[], end=0), DEFAULT, ours, theirs, ANY_TIME, strict=True, passed=passed)
+    assert [each.place for each in found] == [f"[0].json.{place}"]
+
+
+@pytest.mark.parametrize(
+    ("place", "passed"), [("ack_floor.stream_seq", {"ack_floor"}), ("delivered.stream_seq", set())]
+)
+def test_a_search_looks_past_a_common_difference_unless_later_replies_depend_on_it(
+    place: str, passed: set[str]
+) -> None:
+    """One repetition does not make a difference common."""
+    builder, causes = TraceBuilder(), Causes()
+    lane = builder.ask("CONSUMER.INFO.%S.C")
+    finding = Finding(builder.trace(), Mismatch(lane, f"[0].json.{place}", 4, 0), {}, {})
+    causes.add(finding, minimal=True)
+    causes.explain(finding)
+    assert not causes.passed
+    for _ in range(10):
+        causes.explain(finding)
+    assert causes.passed == passed
+
+
+@pytest.mark.parametrize(("hour", "strict", "differs"), [(1, False, False), (2, False, True), (1, True, True)])
+def test_a_start_time_with_an_offset_differs_only_as_another_instant_or_if_strict(
+    hour: int, *, strict: bool, differs: bool
+) -> None:
+    """Clients parse the time, so its offset does not matter to them."""
+
+    def reply(time: str) -> Observations:
+        body: Json = {"type": "io.nats.jetstream.api.v1.consumer_info_response", "config": {"opt_start_time": time}}
+        return {"info": [{"json": body}]}
+
+    ours, theirs = reply("2020-01-01T00:00:00Z"), reply(f"2020-01-01T0{hour}:00:00+01:00")
+    assert (compare(ours, theirs, ANY_TIME, strict=strict) is not None) == differs
