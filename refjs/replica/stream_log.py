@@ -228,8 +228,8 @@ class StreamLog(Log[GroupEntry]):
         self._erased = [each for each in self.replica.erased if not self._segments.is_erased(abs(each.location))]
         self.replica.erased.clear()
         self.replica.is_emptied = False
-        tail = holes.get(expected)
-        if tail is not None and tail.last == 0:
+        # If the newest checkpoint is damaged, the segment before it can end in a hole too. Each hole hides sequences.
+        for tail in [hole for hole in found.holes if hole.first == expected and hole.last == 0]:
             most = max(1, (tail.end - tail.at) // (OVERHEAD + MARK_SIZE))
             self._skip_to(self.replica.stream.store.last_seq + most, tail)
         for hole in found.holes:

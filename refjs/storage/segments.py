@@ -396,7 +396,8 @@ class Segments:
         if at < len(data) and whole:
             found.torn_bytes += len(data) - at
             self.disk.truncate(name, at)
-        self.size = self._written = at
+        # A damaged file is not truncated, so new records follow its real end. A checkpoint can end in zeros.
+        self.size = self._written = at if whole else len(data)
         if not whole:
             self.usage.keep(number)
             self.usage.add_strays(number, *EVERYTHING)

@@ -25,6 +25,8 @@ FOUND: Final = (
     30_461,  # A stream on a nearly full disk did not delete its obsolete segments.
     30_825,  # A single replica did not save a rebuilt index page.
     31_200,  # A purge that was replayed at startup did not free its memory.
+    90_447,  # A segment with a damaged header and no entries was continued at the wrong offset.
+    90_522,  # Two segments in a row lost their ends, and only one of the two losses reserved its sequences.
 )
 
 
