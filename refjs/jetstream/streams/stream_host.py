@@ -22,6 +22,7 @@ from refjs.jetstream.consumers.consumer_host import ConsumerHost, PendingChanges
 from refjs.jetstream.streams import atomic_batches, fast_batches
 from refjs.jetstream.streams.admission import as_stored, quota_error, size_error
 from refjs.jetstream.streams.atomic_batches import AtomicBatches
+from refjs.jetstream.streams.batch_entries import choose_fast_errors, make_batch_entry
 from refjs.jetstream.streams.direct_get import DirectGet, read_directly
 from refjs.jetstream.streams.fast_batches import FastBatches
 from refjs.jetstream.streams.group_restore import GroupRestore, begin_restore
@@ -51,7 +52,6 @@ from refjs.storage.body_store import LostBodyError
 from refjs.storage.disk import DiskError
 from refjs.storage.log import Log
 from refjs.stream import copying, counter, paging
-from refjs.stream.atomic_batch import check_replacing_schedule, choose_fast_error
 from refjs.stream.conditions import only_id
 from refjs.stream.copied import Copied, PassOver
 from refjs.stream.entries import (
@@ -180,7 +180,7 @@ class StreamHost(SweptStream):
 
     def _start_serving(self) -> None:
         forgotten, self._forgotten = self._forgotten, []
-        keeps = self.replica.stream.config.retention is Retention.INTEREST and self._all_read_format_7()
+        keeps = self.replica.stream.config.retention is Retention.INTEREST and self._has_format_7()
         for name in forgotten:
             self.propose(DeleteConsumer(name, keeps_messages=keeps))
         self._listen()
@@ -633,32 +633,19 @@ class StreamHost(SweptStream):
             self._scheduler.stored(schedule)
 
     def _propose_fast(self, message: Publish, answer: Answer) -> None:
-        def decided(outcome: GroupOutcome) -> None:
-            if isinstance(outcome, Refused):
-                outcome = Refused(choose_fast_error(self.replica.stream, message, outcome.error))
-            answer(outcome)
-
-        self.propose(message, decided)
+        self.propose(message, choose_fast_errors(lambda: self.replica.stream, message, answer))
 
     def _commit_batch(self, batch_id: bytes, messages: list[Publish], reply: Subject) -> None:
-        """Propose an atomic batch as one log entry, and reply after the entry is applied (STR-BAT-003).
-
-        Every message in the batch gets the timestamp of the commit.
-        """
+        """Propose an atomic batch as one log entry, and reply after the entry is applied (STR-BAT-003)."""
         is_due = self.quota.is_watched and self.quota.is_due(sum([len(each.body) for each in messages]))
-        timestamp = self.timestamp()
-        messages = [Publish(each.subject, each.header_size, each.body, timestamp) for each in messages]
-        refused = self._too_much(messages) if is_due else None
-        refused = refused or check_replacing_schedule(self.replica.stream, messages)
-        if refused is not None:
-            if reply:
-                self._acks.refuse(reply, refused)
-            return
-        admits_rollups = self.replica.stream.config.discard_new_per_subject and self._all_read_format_7()
-        answer = partial(self._acks.send_for_batch, reply, batch_id) if reply else None
-        self.propose(PublishBatch(messages, admits_rollups=admits_rollups), answer)
+        entry = make_batch_entry(self.replica.stream, messages, self.timestamp(), has_format_7=self._has_format_7())
+        decided = (self._too_much(messages) if is_due else None) or entry
+        if isinstance(decided, PublishBatch):
+            self.propose(decided, partial(self._acks.send_for_batch, reply, batch_id) if reply else None)
+        elif reply:
+            self._acks.refuse(reply, decided)
 
-    def _all_read_format_7(self) -> bool:
+    def _has_format_7(self) -> bool:
         return self.engine.cluster_view.all_understand(Capability.STORE_FORMAT_7, self.assignment.group)
 
     def _marked(self, markers: list[Stored]) -> None:
