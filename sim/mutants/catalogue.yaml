@@ -839,7 +839,7 @@
   story: The deletion is confirmed but not applied.
   module: refjs.replica.replica
   function: Replica._delete_consumer
-  insert: return ConsumerGone(found=name in self.consumers)
+  insert: return ConsumerGone(found=entry.name in self.consumers)
   killed_by: [core]
 
 - name: a request is answered twice
