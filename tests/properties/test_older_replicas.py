@@ -13,7 +13,15 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from refjs.consumer.entries import Requeue, Reset
-from refjs.replica.entries import Adopt, ForConsumer, GroupEntry, ReleaseForConsumer, RemoveUnneeded
+from refjs.replica.entries import (
+    Adopt,
+    DeleteConsumer,
+    ForConsumer,
+    GroupEntry,
+    PublishBatch,
+    ReleaseForConsumer,
+    RemoveUnneeded,
+)
 from refjs.replica.replica import Replica
 from refjs.stream.entries import MessageLost, PurgeRange, TrimPerSubject, TrimRange
 from refjs.types.config import StreamConfig
@@ -70,6 +78,13 @@ def _apply_as_0_2_0(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Apply]
         yield apply
 
 
+def without_format_7(entry: GroupEntry) -> GroupEntry:
+    """Return the entry that a leader proposes while a replica lacks ``Capability.STORE_FORMAT_7``."""
+    if isinstance(entry, DeleteConsumer):
+        return DeleteConsumer(entry.name)
+    return PublishBatch(entry.messages) if isinstance(entry, PublishBatch) else entry
+
+
 @pytest.mark.long
 @given(config=stream_configs, log=entries(), further=st.lists(further_entries, min_size=1, max_size=4))
 def test_both_versions_apply_an_entry_alike(
@@ -78,6 +93,6 @@ def test_both_versions_apply_an_entry_alike(
     """Version 0.2.0 reads this version's snapshots and entries, and reaches a byte-identical state."""
     replica = Replica(config, 0, DEFAULT)
     for step in (*log, *further):
-        entry, before = step.entry(replica) if isinstance(step, Send) else step, replica.snapshot()
+        entry, before = step.entry(replica) if isinstance(step, Send) else without_format_7(step), replica.snapshot()
         replica.apply(entry)
         assert apply_as_0_2_0(before, CODEC.encode(entry)) == replica.snapshot(), type(entry).__name__

@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from typing import get_args
 
+import pytest
+
 from refjs.cluster.events import PeerFound, PeerLost
 from refjs.cluster.hello import Hello, parse_hello, why_not
 from refjs.consumer.entries import ConsumerEntry
@@ -13,6 +15,7 @@ from refjs.replica.entries import GroupEntry
 from refjs.replica.metadata_entries import MetaEntry
 from refjs.types.capability import ALL_CAPABILITIES, Capability
 from refjs.types.units import ServerId
+from refjs.wire import headers
 from tests.support.cluster_net import ClusterNet, cluster
 
 FORMAT = Capability.STORE_FORMAT_4
@@ -83,3 +86,23 @@ def test_only_the_members_of_a_group_count() -> None:
 def test_the_kinds_of_log_entry_are_those_of_store_format_4() -> None:
     """A new kind of entry needs a capability and a new store format, or it stops older servers (docs/upgrading.md)."""
     assert [len(get_args(kinds)) for kinds in (MetaEntry, GroupEntry, ConsumerEntry)] == [4, 21, 12]
+
+
+@pytest.mark.req("STR-LIM-007", "STR-BAT-014")
+@pytest.mark.parametrize(("lacking", "code"), [(set(), None), ({Capability.STORE_FORMAT_7}, 10077)])
+def test_a_batch_rolls_up_a_full_subject_only_if_all_replicas_read_format_7(
+    lacking: set[Capability], code: int | None
+) -> None:
+    """A replica that runs 0.3.0 could not apply the entry, so the batch is refused as in that version."""
+    net = cluster()
+    client = net.connect("n1")
+    limits = {"discard": "new", "discard_new_per_subject": True, "max_msgs_per_subject": 1}
+    client.api(
+        "STREAM.CREATE.S", {"name": "S", "num_replicas": 3, "allow_atomic": True, "allow_rollup_hdrs": True, **limits}
+    )
+    net.step(net.elect("/S"), PeerFound(ServerId(net.followers("/S")[0]), ALL_CAPABILITIES - lacking))
+    client.store("S", b"first")
+    batch = [(b"Nats-Batch-Id", b"b"), (b"Nats-Batch-Sequence", b"1"), (b"Nats-Batch-Commit", b"1")]
+    answer = client.request("S", b"second", headers.build(b"", [*batch, (b"Nats-Rollup", b"sub")]))
+    assert answer is not None
+    assert json.loads(answer.payload).get("error", {}).get("err_code") == code
