@@ -92,11 +92,8 @@ class Reclaimer:
             self._empty_segments(replica)
         if not self._delete_unused(replica, checkpoint):
             self._to_empty = []
-            return
-        if is_first:
+        elif is_first:
             self._choose_segments(replica)
-        if not self._to_empty:  # The checkpoint before the newest one is the fallback, so it must be complete too.
-            self._delete_unused(replica, checkpoint)
 
     def _is_due(self, stored: int) -> bool:
         disk = self._disk
@@ -110,7 +107,22 @@ class Reclaimer:
         return self._checkpoint_size + self._checkpoint_size // 8 <= self._disk.room
 
     def _delete_unused(self, replica: Replica, checkpoint: Callable[[], object]) -> bool:
-        """Write a checkpoint and delete the segments that it does not need. Return False if it would not fit."""
+        """Write checkpoints and delete the segments that they do not need. Return False if none would fit.
+
+        A damaged checkpoint falls back to the one before it, so two are written. If only one fits, the other has to
+        wait for the space that the deletion frees.
+        """
+        if not self._try_checkpoint(replica, checkpoint):
+            self._retry_at = replica.stream.store.bytes // 2
+            return False
+        if not self._try_checkpoint(replica, checkpoint):
+            self._remove_segments()
+            self._try_checkpoint(replica, checkpoint)
+        self._remove_segments()
+        return True
+
+    def _try_checkpoint(self, replica: Replica, checkpoint: Callable[[], object]) -> bool:
+        """Write a checkpoint if it fits, and return whether it did."""
         self._checkpoint_size = paging.measure_index(replica.stream.store) + sum(
             map(len, replica.encode_around_index())
         )
@@ -118,12 +130,13 @@ class Reclaimer:
         self._disk.note_checkpoint(self._checkpoint_size)
         self._disk.measure()
         if not self._fits_checkpoint():
-            self._retry_at = replica.stream.store.bytes // 2
             return False
         checkpoint()
+        return True
+
+    def _remove_segments(self) -> None:
         self._segments.remove_unused()
         self._disk.refresh()
-        return True
 
     def _choose_segments(self, replica: Replica) -> None:
         """List the segments that are worth emptying. The one that is cheapest to empty comes last."""

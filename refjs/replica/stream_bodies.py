@@ -111,6 +111,8 @@ class StreamBodies(BodyStore):
         next_index, last_seq = self.segments.usage.end_of(number)
         marks = {next_index: MARK.pack(last_seq)} | {index: data[:MARK_SIZE] for _, index, data in records if index}
         strays = [(first, last) for each, first, last in self.segments.usage.strays() if each == number]
+        # Since store format 6, which records ``next_index``, an erasure overwrites all refused publishes before it.
+        erased_to = max([location for location, _, data in records if next_index and not data], default=0)
         for location, index, data in records:
             if not index and data.startswith(_LABELLED):
                 seq, ts, subject, header_size = LABEL.unpack_from(data, _LABEL_AT)
@@ -121,7 +123,8 @@ class StreamBodies(BodyStore):
                     seq = entry.seq if entry.key == MIRROR else seq
                     entry = entry.message
                 # Without the next entry, a publish with headers may have been refused in favour of a damaged one.
-                is_stray = any(first <= location - (number << SEGMENT_SHIFT) <= last for first, last in strays)
+                at = location - (number << SEGMENT_SHIFT)
+                is_stray = location > erased_to and any(first <= at <= last for first, last in strays)
                 if isinstance(entry, Publish) and (index + 1 in marks or not is_stray or not entry.header_size):
                     found[seq] = survivor_of(entry, location)
         return found

@@ -637,7 +637,10 @@ class Segments:
         return data if self._cipher is None else self._cipher.open(data, CONTEXT.pack(self.names.serial(number), at))
 
     def records(self, number: int) -> list[tuple[int, int, bytes]]:
-        """Return the location, the index and the data of every intact record after a segment's checkpoint."""
+        """Return the location, the index and the data of every intact record after a segment's checkpoint.
+
+        An erased record has the index 0 and no data.
+        """
         try:
             data, (at, salt) = self.disk.read(self.name(number)), self.layout(number)
         except Unreadable:
@@ -647,8 +650,11 @@ class Segments:
         while (at := next_record(data, at, len(data), salt)) < len(data):
             record = look(data, at, len(data), salt)
             content = data[at + FRAME_SIZE : at + FRAME_SIZE + record.size]
-            with suppress(WrongKey):  # An erased record is not encrypted.
-                content = self.logs.decrypt(content) if is_log else self._open_sealed(content, number, at)
+            with suppress(WrongKey):
+                if not record.number and not written_size(content):
+                    content = b""
+                else:
+                    content = self.logs.decrypt(content) if is_log else self._open_sealed(content, number, at)
                 found.append((number << SEGMENT_SHIFT | at, record.number, content))
             at += record.size + OVERHEAD
         return found

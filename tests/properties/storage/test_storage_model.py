@@ -25,8 +25,10 @@ FOUND: Final = (
     30_461,  # A stream on a nearly full disk did not delete its obsolete segments.
     30_825,  # A single replica did not save a rebuilt index page.
     31_200,  # A purge that was replayed at startup did not free its memory.
+    90_201,  # On a full disk, segments were deleted while the fallback checkpoint needed them.
     90_447,  # A segment with a damaged header and no entries was continued at the wrong offset.
     90_522,  # Two segments in a row lost their ends, and only one of the two losses reserved its sequences.
+    90_554,  # An index rebuild took a message for a refused publish, because the entry after it had been erased.
 )
 
 
