@@ -101,8 +101,9 @@ class PullQueue:
             self._deliver(now, woken=woken or resumed or pin_expired or bool(expired))
 
         # A no_wait request keeps waiting if delivery is blocked by max_ack_pending or by the replay policy
-        # (CON-PUL-008).
-        needs_acks = self.consumer.is_full() and not expired and not (woken and self.paused_until)
+        # (CON-PUL-008). The limit does not block a redelivery, even if the priority policy gives it to nobody.
+        is_full = self.consumer.is_full() and (self.paused_until > 0 or not self.consumer.redelivery_queue)
+        needs_acks = is_full and not expired and not (woken and self.paused_until)
         blocked = needs_acks or self.consumer.replay_wait_until > now
         for request in list(self.requests):
             # A pull request that has both no_wait and expires waits until its first message arrives.

@@ -12,7 +12,7 @@ from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.stream import schedules
 from refjs.stream.conditions import ABSENT, Conditions, read_conditions
-from refjs.stream.entries import Publish, Refused
+from refjs.stream.entries import Duplicate, Publish, Refused
 from refjs.stream.expiry import INVALID, NO_TTL
 from refjs.stream.store import stored_size
 from refjs.stream.stream import HEADERS_MAX, Stream
@@ -20,10 +20,6 @@ from refjs.types.config import Discard
 from refjs.types.units import Subject
 
 _LAST_MSG_ID: Final = "Nats-Expected-Last-Msg-Id"
-_ONLY_IN_ATOMIC: Final = (
-    table.ATOMIC_PUBLISH_UNSUPPORTED_HEADER_BATCH.code,
-    table.ATOMIC_PUBLISH_CONTAINS_DUPLICATE_MESSAGE.code,
-)
 
 
 def check_batch(stream: Stream, messages: list[Publish], *, admits_rollups: bool = True) -> ApiError | None:
@@ -55,13 +51,41 @@ def check_replacing_schedule(stream: Stream, messages: list[Publish]) -> ApiErro
     return None
 
 
-def choose_fast_error(stream: Stream, message: Publish, error: ApiError) -> ApiError:
-    """Return the error to report for a fast batch message that ``stream`` has just refused with ``error``.
+def choose_fast_outcome(stream: Stream, message: Publish, outcome: Refused | Duplicate) -> Refused | Duplicate:
+    """Return the outcome to report for a fast batch message that ``stream`` has just declined with ``outcome``.
 
-    If the message has several faults, the order of an atomic batch's checks decides (STR-FST-007).
+    If there are several reasons, the order of an atomic batch's checks decides (STR-FST-007).
     """
     first = check_batch(stream, [message])
-    return error if first is None or first.code in _ONLY_IN_ATOMIC else first
+    if first is None or first.code == table.ATOMIC_PUBLISH_UNSUPPORTED_HEADER_BATCH.code:
+        return outcome
+    if first.code != table.ATOMIC_PUBLISH_CONTAINS_DUPLICATE_MESSAGE.code:
+        return Refused(first)
+    conditions = read_conditions(message.body[: message.header_size])
+    assert conditions is not None
+    return Duplicate(stream.window.find(conditions.msg_id, message.timestamp))
+
+
+def check_terms(stream: Stream, message: Publish) -> ApiError | None:
+    """Return an error if a batch message's headers contradict the stream's configuration, whatever the stream holds."""
+    conditions = read_conditions(message.body[: message.header_size])
+    return None if conditions is None else _check_terms(stream, conditions)
+
+
+def _check_terms(stream: Stream, conditions: Conditions) -> ApiError | None:
+    """Check the expected stream name and the TTL of a batch message against the stream's configuration.
+
+    If the stream does not allow per-message TTLs, a message with any TTL gets the "TTL disabled" error, even if the
+    TTL is invalid (STR-TTL-003).
+    """
+    if conditions.expected_stream and conditions.expected_stream != stream.config.name.encode():
+        return table.STREAM_NOT_MATCH
+    if conditions.ttl != NO_TTL and stream.profile.per_message_ttl:
+        if not stream.config.allow_msg_ttl:
+            return table.MESSAGE_TTL_DISABLED
+        if conditions.ttl == INVALID:
+            return table.MESSAGE_TTL_INVALID
+    return None
 
 
 @final
@@ -96,7 +120,7 @@ class _BatchChecker:
         error = self._check_size(message) or _error(stream.check_increment(message, conditions))
         if error is None and conditions is not None:
             error = (
-                self._check_terms(conditions)
+                _check_terms(stream, conditions)
                 or self._check_id(message, conditions)
                 or self._check_source(conditions)
                 or _error(stream.check_missing_increment(conditions))
@@ -123,22 +147,6 @@ class _BatchChecker:
             if conditions.msg_id in self._ids or self._stream.window.find(conditions.msg_id, message.timestamp):
                 return table.ATOMIC_PUBLISH_CONTAINS_DUPLICATE_MESSAGE
             self._ids.add(conditions.msg_id)
-        return None
-
-    def _check_terms(self, conditions: Conditions) -> ApiError | None:
-        """Check the expected stream name and the TTL of a batch message against the stream's configuration.
-
-        If the stream does not allow per-message TTLs, a message with any TTL gets the "TTL disabled" error, even if the
-        TTL is invalid (STR-TTL-003).
-        """
-        config, profile = self._stream.config, self._stream.profile
-        if conditions.expected_stream and conditions.expected_stream != config.name.encode():
-            return table.STREAM_NOT_MATCH
-        if conditions.ttl != NO_TTL and profile.per_message_ttl:
-            if not config.allow_msg_ttl:
-                return table.MESSAGE_TTL_DISABLED
-            if conditions.ttl == INVALID:
-                return table.MESSAGE_TTL_INVALID
         return None
 
     def _check_source(self, conditions: Conditions) -> ApiError | None:

@@ -6,10 +6,11 @@ from collections.abc import Callable
 
 from refjs.errors.table import ApiError
 from refjs.jetstream.consumers.acks import Answer
+from refjs.jetstream.streams.fast_batches import Propose
 from refjs.replica.entries import PublishBatch
 from refjs.replica.outcomes import GroupOutcome
-from refjs.stream.atomic_batch import check_replacing_schedule, choose_fast_error
-from refjs.stream.entries import Publish, Refused
+from refjs.stream.atomic_batch import check_replacing_schedule, check_terms, choose_fast_outcome
+from refjs.stream.entries import Duplicate, Publish, Refused
 from refjs.stream.stream import Stream
 from refjs.types.units import Nanos
 
@@ -23,12 +24,20 @@ def make_batch_entry(
     return check_replacing_schedule(stream, stamped) or entry
 
 
-def choose_fast_errors(stream: Callable[[], Stream], message: Publish, answer: Answer) -> Answer:
-    """Wrap ``answer``, so that a refused fast batch message gets the error that a batch reports first."""
+def propose_fast(
+    stream: Callable[[], Stream], propose: Propose, message: Publish, answer: Answer, *, is_next: bool
+) -> None:
+    """Propose a fast batch message, and give ``answer`` the outcome that the checks of a batch would have.
+
+    ``is_next`` means that no earlier answer is outstanding. Wrong headers are then refused at once, because an interest
+    stream without a consumer would skip the message before it looks at the TTL.
+    """
 
     def decided(outcome: GroupOutcome) -> None:
-        answer(
-            Refused(choose_fast_error(stream(), message, outcome.error)) if isinstance(outcome, Refused) else outcome
-        )
+        answer(choose_fast_outcome(stream(), message, outcome) if isinstance(outcome, Refused | Duplicate) else outcome)
 
-    return decided
+    error = check_terms(stream(), message) if is_next and message.header_size else None
+    if error is None:
+        propose(message, decided)
+    else:
+        decided(Refused(error))

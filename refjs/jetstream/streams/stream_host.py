@@ -22,7 +22,7 @@ from refjs.jetstream.consumers.consumer_host import ConsumerHost, PendingChanges
 from refjs.jetstream.streams import atomic_batches, fast_batches
 from refjs.jetstream.streams.admission import as_stored, quota_error, size_error
 from refjs.jetstream.streams.atomic_batches import AtomicBatches
-from refjs.jetstream.streams.batch_entries import choose_fast_errors, make_batch_entry
+from refjs.jetstream.streams.batch_entries import make_batch_entry, propose_fast
 from refjs.jetstream.streams.direct_get import DirectGet, read_directly
 from refjs.jetstream.streams.fast_batches import FastBatches
 from refjs.jetstream.streams.group_restore import GroupRestore, begin_restore
@@ -633,7 +633,7 @@ class StreamHost(SweptStream):
             self._scheduler.stored(schedule)
 
     def _propose_fast(self, message: Publish, answer: Answer) -> None:
-        self.propose(message, choose_fast_errors(lambda: self.replica.stream, message, answer))
+        propose_fast(lambda: self.replica.stream, self.propose, message, answer, is_next=not self._answers)
 
     def _commit_batch(self, batch_id: bytes, messages: list[Publish], reply: Subject) -> None:
         """Propose an atomic batch as one log entry, and reply after the entry is applied (STR-BAT-003)."""

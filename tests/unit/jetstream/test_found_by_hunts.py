@@ -81,6 +81,35 @@ def test_a_fast_batch_message_with_two_faults_gets_the_error_of_an_atomic_batch(
     assert error_code(trace, trace.publish_fast("%.a", "x", "b.1.fail.1.2", headers=headers)) == 10227
 
 
+@pytest.mark.req("STR-FST-007", "STR-BAT-015")
+@pytest.mark.parametrize(
+    ("header", "code"),
+    [
+        ({"Nats-Stream-Source": "O 1 > > a"}, None),
+        ({"Nats-Expected-Last-Subject-Sequence": "7"}, None),
+        ({"Nats-TTL": "0"}, 10165),
+    ],
+)
+def test_a_duplicate_in_a_fast_batch_hides_only_the_faults_that_are_checked_later(
+    header: dict[str, str], code: int | None
+) -> None:
+    """The ID is checked after the TTL, and before the source header and the expected sequences."""
+    trace = TraceBuilder()
+    trace.create(allow_batched=True, allow_msg_ttl=True)
+    trace.publish("%.a", headers={"Nats-Msg-Id": "1"})
+    assert (
+        error_code(trace, trace.publish_fast("%.a", "x", "b.1.fail.1.2", headers={"Nats-Msg-Id": "1"} | header)) == code
+    )
+
+
+@pytest.mark.req("STR-FST-007", "STR-TTL-002")
+def test_a_fast_batch_message_with_an_invalid_ttl_is_refused_although_nobody_wants_it() -> None:
+    """A single publish would be skipped without an error."""
+    trace = TraceBuilder()
+    trace.create(allow_batched=True, allow_msg_ttl=True, retention="interest")
+    assert error_code(trace, trace.publish_fast("%.a", "x", "b.1.fail.1.2", headers={"Nats-TTL": "0"})) == 10165
+
+
 @pytest.mark.req("CON-CFG-031")
 @pytest.mark.parametrize(("first", "code"), [(0, 10157), (30_000_000_000, None)])
 def test_pedantic_mode_compares_the_first_backoff_with_the_default_ack_wait(first: int, code: int | None) -> None:
