@@ -72,6 +72,12 @@ class _Chain:
         del self.terms[index + 1 :]
         del self.sums[index + 1 :]
 
+    def pad(self, upto: int, term: int) -> None:
+        """Extend this chain up to index ``upto`` with entries whose contents are unknown."""
+        missing = upto - self.last
+        self.terms.extend([term] * missing)
+        self.sums.extend([self.sums[-1]] * missing)
+
     def extend_from(self, other: _Chain, upto: int) -> None:
         """Extend this chain with the entries of another chain, up to index ``upto``."""
         self.terms.extend(other.terms[self.last + 1 : upto + 1])
@@ -373,6 +379,9 @@ class RaftObserver:
         memory_log, chain = raft.state.memory_log, seen.chain
         base, agreed = memory_log.base_index, min(chain.last, memory_log.last_index)
         if base > chain.last or (base and chain.terms[base] != memory_log.base_term):
+            if seen.hard_state.fence and raft.peers == (raft.me,):
+                # A single replica that recovers from damage also skips the entries that it may have lost.
+                seen.group.committed.pad(base, memory_log.base_term)
             chain.cut_to(0)
             chain.extend_from(seen.group.committed, base)
             return base
