@@ -61,3 +61,11 @@ def test_a_start_time_with_an_offset_differs_only_as_another_instant_or_if_stric
 
     ours, theirs = reply("2020-01-01T00:00:00Z"), reply(f"2020-01-01T0{hour}:00:00+01:00")
     assert (compare(ours, theirs, ANY_TIME, strict=strict) is not None) == differs
+
+
+def test_a_missing_advisory_is_not_reported_as_a_wrong_time_of_the_next_one() -> None:
+    """The messages of an unordered subscription are sorted, so a missing one would shift the others."""
+    terminated: Json = {"at": "@900", "subject": "MSG_TERMINATED"}
+    paused: Json = {"at": "@100", "subject": "PAUSE"}
+    mismatch = compare({"any advisories": [terminated, paused]}, {"any advisories": [paused]}, 50)
+    assert mismatch == Mismatch("any advisories", "[1]", [terminated], [])

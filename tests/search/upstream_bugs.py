@@ -2,6 +2,7 @@
 
 Start ``nats-server -js -a 127.0.0.1 -p 4333 -sd DIR`` with an empty store, and run ``python upstream_bugs.py 4333``.
 The exit code is 1 if the server shows a bug. ``--crash`` also restores backups while other streams are created.
+To see the bugs that need a restart, kill the server, start it again, and run the script with ``--restarted``.
 """
 
 from __future__ import annotations
@@ -17,6 +18,8 @@ from typing import Any, Final
 
 _CRASH_SECONDS: Final = 60
 _CLIENTS: Final = 4
+_HOUR: Final = 3_600_000_000_000
+_SETTLE_SECONDS: Final = 1
 
 
 class Client:
@@ -61,6 +64,33 @@ class Client:
         """Create a file stream on the subjects ``<name>.>``."""
         return self.api(f"STREAM.CREATE.{name}", name=name, subjects=[f"{name}.>"], **config)
 
+    def copy(self, name: str, **config: object) -> dict[str, Any]:
+        """Create a file stream with a mirror or sources, and return its info after it has had time to copy."""
+        self.api(f"STREAM.CREATE.{name}", name=name, **config)
+        time.sleep(_SETTLE_SECONDS)
+        return self.api(f"STREAM.INFO.{name}")
+
+    def update(self, name: str, **changes: object) -> dict[str, Any]:
+        """Change some settings of a stream."""
+        return self.api(f"STREAM.UPDATE.{name}", **self.api(f"STREAM.INFO.{name}")["config"] | changes)
+
+    def consume(self, stream: str, **config: object) -> dict[str, Any]:
+        """Create the durable pull consumer C."""
+        config = {"durable_name": "C", "ack_policy": "explicit", **config}
+        return self.api(f"CONSUMER.CREATE.{stream}.C", stream_name=stream, config=config)
+
+    def restore(self, name: str, **changes: object) -> dict[str, Any]:
+        """Back up and delete a small stream, and restore it with some other settings."""
+        reader, config = Client(self._socket.getpeername()[1]), self.api(f"STREAM.INFO.{name}")["config"]
+        reader.api("INFO")  # The subscription must exist before the backup starts.
+        self.api(f"STREAM.SNAPSHOT.{name}", deliver_subject=reader.inbox)
+        archive = reader.receive()
+        reader.close()
+        self.api(f"STREAM.DELETE.{name}")
+        subject = self.api(f"STREAM.RESTORE.{name}", config=config | changes, state={})["deliver_subject"]
+        self.ask(subject, archive)
+        return json.loads(self.ask(subject))
+
 
 def overflow_expected_sequence(client: Client) -> tuple[object, object]:
     """A publish that expects the last sequence 2^64 must be refused."""
@@ -96,14 +126,125 @@ def break_counter(client: Client) -> tuple[object, object]:
     return json.loads(client.ask("E.a", header="Nats-Incr: 1")).get("error"), None
 
 
+def republish_without_destination(client: Client) -> tuple[object, object]:
+    """An update must accept the republish setting that a create request accepts."""
+    client.create("F")
+    return client.update("F", republish={"src": "F.a"}).get("error"), client.create("F2", republish={}).get("error")
+
+
+def pull_negative_batch(client: Client) -> tuple[object, object]:
+    """A waiting request for -2 messages must not make a ``no_wait`` request see more requests than messages."""
+    client.create("G")
+    client.consume("G", max_waiting=1, pause_until="2090-01-01T00:00:00Z")
+    client.ask("G.a", b"x")
+    client.send("$JS.API.CONSUMER.MSG.NEXT.G.C", b'{"batch":-2}', reply=client.inbox)
+    return client.ask("$JS.API.CONSUMER.MSG.NEXT.G.C", b'{"no_wait":true}')[:12], b"NATS/1.0 409"
+
+
+def copy_without_api_prefix(client: Client) -> tuple[object, object]:
+    """A source that is accepted with an ``external`` setting without ``api`` must copy its origin."""
+    client.create("H")
+    client.ask("H.a", b"x")
+    return client.copy("H2", sources=[{"name": "H", "external": {}}])["state"]["messages"], 1
+
+
+def copy_with_null_transform(client: Client) -> tuple[object, object]:
+    """A source that is accepted with null in its ``subject_transforms`` must copy its origin."""
+    client.create("I")
+    client.ask("I.a", b"x")
+    return client.copy("I2", sources=[{"name": "I", "subject_transforms": [None]}])["state"]["messages"], 1
+
+
+def mirror_beyond_end(client: Client) -> tuple[object, object]:
+    """A mirror that starts beyond the end of its origin must report no lag after it has caught up."""
+    client.create("J")
+    client.copy("J2", mirror={"name": "J", "opt_start_seq": 3})
+    for _ in range(3):
+        client.ask("J.a", b"x")
+    time.sleep(_SETTLE_SECONDS)
+    return client.api("STREAM.INFO.J2")["mirror"]["lag"], 0
+
+
+def restore_lowered_size(client: Client) -> tuple[object, object]:
+    """A stream's own backup must be restorable after an update has lowered ``max_msg_size``."""
+    client.create("K")
+    client.ask("K.a", b"a long message")
+    client.update("K", max_msg_size=4)
+    return client.restore("K").get("error"), None
+
+
+def restore_raised_first_seq(client: Client) -> tuple[object, object]:
+    """A stream's own backup must be restorable after an update has raised ``first_seq``."""
+    client.create("L")
+    client.ask("L.a", b"x")
+    client.update("L", first_seq=10)
+    return client.restore("L").get("error"), None
+
+
+def recover_counters(client: Client, *, is_restarted: bool) -> object:
+    """A sealed counter stream and a counter stream with delete markers must exist after a restart."""
+    if not is_restarted:
+        client.create("M", allow_msg_counter=True)
+        client.update("M", sealed=True)
+        client.create("M2", allow_msg_counter=True, subject_delete_marker_ttl=_HOUR)
+    return [client.api(f"STREAM.INFO.{name}").get("error") for name in ("M", "M2")]
+
+
+def recover_sealed_markers(client: Client, *, is_restarted: bool) -> object:
+    """A sealed stream with delete markers must keep ``deny_purge`` after a restart."""
+    if not is_restarted:
+        client.create("N", subject_delete_marker_ttl=_HOUR)
+        client.update("N", sealed=True)
+    return client.api("STREAM.INFO.N")["config"]["deny_purge"]
+
+
+def recover_mirror_window(client: Client, *, is_restarted: bool) -> object:
+    """A mirror must keep its ``duplicate_window`` after a restart."""
+    if not is_restarted:
+        client.copy("O", mirror={"name": "N"}, duplicate_window=_HOUR)
+    return client.api("STREAM.INFO.O")["config"].get("duplicate_window")
+
+
+def recover_start_beyond_end(client: Client, *, is_restarted: bool) -> object:
+    """A consumer that starts at sequence 10 of a shorter stream must keep its position after a restart."""
+    if not is_restarted:
+        client.create("P")
+        client.ask("P.a", b"x")
+        client.consume("P", deliver_policy="by_start_sequence", opt_start_seq=10)
+    return client.api("CONSUMER.INFO.P.C")["ack_floor"]["stream_seq"]
+
+
+def recover_empty_stream(client: Client, *, is_restarted: bool) -> object:
+    """An empty stream with ``first_seq`` must have no ``last_ts`` after a kill."""
+    if not is_restarted:
+        client.create("Q", first_seq=2)
+    return client.api("STREAM.INFO.Q")["state"]["last_ts"]
+
+
 BUGS: Final[tuple[Callable[[Client], tuple[object, object]], ...]] = (
     overflow_expected_sequence,
     read_high_sequence,
     repeat_create_without_sources,
     read_last_beyond_end,
     break_counter,
+    republish_without_destination,
+    pull_negative_batch,
+    copy_without_api_prefix,
+    copy_with_null_transform,
+    mirror_beyond_end,
+    restore_lowered_size,
+    restore_raised_first_seq,
 )
 """Each function returns the actual and the expected result."""
+
+RESTART_BUGS: Final[dict[Callable[..., object], object]] = {
+    recover_counters: [None, None],
+    recover_sealed_markers: True,
+    recover_mirror_window: _HOUR,
+    recover_start_beyond_end: 9,
+    recover_empty_stream: "0001-01-01T00:00:00Z",
+}
+"""Each function must return the same result before and after a restart."""
 
 
 def restore_repeatedly(port: int, name: str) -> None:
@@ -126,9 +267,12 @@ def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("port", type=int)
     parser.add_argument("--crash", action="store_true", help="try for a minute to crash the server")
+    parser.add_argument("--restarted", action="store_true", help="check the streams that an earlier run created")
     args, shown = parser.parse_args(), 0
-    for bug in BUGS:
-        actual, expected = bug(Client(args.port))
+    results = {} if args.restarted else {bug: bug(Client(args.port)) for bug in BUGS}
+    for bug, expected in RESTART_BUGS.items():
+        results[bug] = bug(Client(args.port), is_restarted=args.restarted), expected
+    for bug, (actual, expected) in results.items():
         shown += actual != expected
         print("ok " if actual == expected else "BUG", bug.__doc__, "" if actual == expected else f"Got: {actual}")
     try:

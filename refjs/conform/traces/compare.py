@@ -12,6 +12,7 @@ import json
 import re
 from base64 import b64decode
 from calendar import timegm
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from time import strptime
@@ -148,11 +149,28 @@ def _without(value: Json, prefix: str) -> Json:
 
 def _first_mismatch(ours: Observations, theirs: Observations, tolerance: int, *, strict: bool) -> Mismatch | None:
     for lane in [*ours, *(lane for lane in theirs if lane not in ours)]:
-        found = _compare(list(ours.get(lane, [])), list(theirs.get(lane, [])), "", tolerance, strict=strict)
+        expected, actual = list(ours.get(lane, [])), list(theirs.get(lane, []))
+        if lane.startswith(UNORDERED) and len(expected) != len(actual):
+            expected, actual = _move_unmatched_last(expected, actual), _move_unmatched_last(actual, expected)
+        found = _compare(expected, actual, "", tolerance, strict=strict)
         if found is not None:
             location, our_value, their_value = found
             return Mismatch(lane, location, our_value, their_value)
     return None
+
+
+def _move_unmatched_last(messages: Sequence[Json], others: Sequence[Json]) -> list[Json]:
+    """Move the messages that ``others`` lacks to the end, so that none is compared with an unrelated message."""
+    left = Counter(map(_subject_of, others))
+    matched, unmatched = list[Json](), list[Json]()
+    for message in messages:
+        left[_subject_of(message)] -= 1
+        (matched if left[_subject_of(message)] >= 0 else unmatched).append(message)
+    return matched + unmatched
+
+
+def _subject_of(described: Json) -> str:
+    return str(described.get("subject")) if isinstance(described, dict) else ""
 
 
 def compare_as(
