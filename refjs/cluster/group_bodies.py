@@ -321,7 +321,8 @@ class GroupBodies(BodyStore):
         Return False when the caller should write a snapshot and delete the emptied segments.
         """
         if not self._emptied_to:
-            if not self._to_empty or self.segments.size > WASTE_MAX:
+            # The last snapshot's index pages may already fill the segment, so each snapshot empties at least one.
+            if not self._to_empty or (self._parts and self.segments.size > WASTE_MAX):
                 return False
             self._sparse = self._to_empty.pop()
         self._parts = max(self._parts, 1)

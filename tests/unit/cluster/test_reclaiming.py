@@ -1,0 +1,37 @@
+"""A replica finishes reclaiming disk space, however large its snapshots are."""
+
+from __future__ import annotations
+
+import pytest
+
+from refjs.cluster import group_bodies
+from refjs.cluster.group_bodies import GroupBodies
+from refjs.types.units import SECOND
+from tests.support.cluster_net import cluster
+
+pytestmark = pytest.mark.long  # The test patches the core, which a compiled core does not allow.
+
+
+def test_reclaiming_ends_if_a_snapshot_alone_fills_the_segment_for_moved_messages(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Every snapshot exceeds this limit. The replica must still empty one sparse segment after each."""
+    net = cluster(compact_entries=10)
+    client = net.connect("n1")
+    client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s.*"], "num_replicas": 3})
+    for number in range(100):
+        client.store("s.purged" if number % 10 else "s.kept", b"x" * 1_000)
+    snapshots, give_back = list[GroupBodies](), GroupBodies.give_back
+
+    def count(bodies: GroupBodies) -> None:
+        snapshots.append(bodies)
+        assert snapshots.count(bodies) < 30, "the replica writes snapshots without making progress"
+        give_back(bodies)
+
+    monkeypatch.setattr(GroupBodies, "give_back", count)
+    monkeypatch.setattr(group_bodies, "WASTE_MAX", 1)
+    assert client.api("STREAM.PURGE.S", {"filter": "s.purged"})["purged"] == 90
+    net.run(2 * SECOND)
+    assert len(snapshots) > len(net.names)
+    assert client.api("STREAM.INFO.S")["state"]["messages"] == 10
+    net.check()
