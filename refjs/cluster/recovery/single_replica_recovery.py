@@ -64,7 +64,7 @@ class SingleReplicaRecovery:
             ask_for_logs(self._logs, group, host)
             return
         label, found = f"JetStream stream '{host.account.name} > {host.name}' resumes", survivors_of(group)
-        if raft.last_index or found.is_first_file:
+        if raft.last_index or found.is_first_file or self._had_only_one_file(group):
             self._skip_damage(group, host, found, label, now)
             return
         rebuilt = self._rebuild(raft)
@@ -80,6 +80,12 @@ class SingleReplicaRecovery:
         farewell = b"" if replica.stream.config.mirror is not None else GroupCodec().encode(PassOver(given))
         raft.recover_as_sole_member(farewell, now, salvaged)
         group.touch()
+
+    def _had_only_one_file(self, group: Group) -> bool:
+        """Return whether the journal describes the log's first file, and no segment can hold a message."""
+        journal = group.bodies.journal
+        has_segments = any(".seg" in name.rpartition("/")[2] for name in self._logs.disk.list(f"{group.name}/"))
+        return not has_segments and journal.first_indexes() == [1] and not journal.is_damaged(1)
 
     def _skip_damage(self, group: Group, host: StreamHost, found: Survivors, label: str, now: Nanos) -> None:
         """Resume a stream with the readable entries before and after the damage in its log."""

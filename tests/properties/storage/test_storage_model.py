@@ -29,6 +29,7 @@ FOUND: Final = (
     90_447,  # A segment with a damaged header and no entries was continued at the wrong offset.
     90_522,  # Two segments in a row lost their ends, and only one of the two losses reserved its sequences.
     90_554,  # An index rebuild took a message for a refused publish, because the entry after it had been erased.
+    300_799,  # A single replica stayed offline after its only log file was destroyed.
 )
 
 

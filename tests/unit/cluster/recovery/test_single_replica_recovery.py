@@ -180,14 +180,33 @@ def test_a_damaged_log_header_costs_a_single_replica_nothing(compact_entries: in
     assert client.api("STREAM.INFO.S")["state"]["messages"] == STORED
 
 
-@pytest.mark.req("CLU-REC-006", "STR-INF-015")
-def test_a_single_replica_of_which_nothing_is_left_is_offline() -> None:
-    """If nothing in the log can be read, the stream is offline and can be deleted."""
-    net, client, keeper = filled(replicas=1)
-    net.kill(keeper)
-    net.disks[keeper].replace(log_of(net, keeper), b"?" * len(net.disks[keeper].read(log_of(net, keeper))))
-    net.start(keeper)
+def destroy(net: ClusterNet, server: str, *endings: str) -> None:
+    """Overwrite the stream's files whose names have one of the endings, and restart the server."""
+    net.kill(server)
+    disk = net.disks[server]
+    for name in disk.list(log_of(net, server).removesuffix("log")):
+        if name.endswith(endings):
+            disk.replace(name, b"?" * len(disk.read(name)))
+    net.start(server)
     net.run(30 * SECOND)
+
+
+@pytest.mark.req("CLU-REC-006", "STR-SEQ-004")
+def test_a_single_replica_that_loses_its_only_log_file_resumes_after_its_last_sequence() -> None:
+    """The journal says which messages are lost."""
+    net, client, keeper = filled(replicas=1)
+    destroy(net, keeper, "/log")
+    assert any(f"messages 1 to {STORED} are lost" in line.text for _, line in net.lines)
+    assert client.store("s", b"x")["seq"] > STORED
+    assert client.api("STREAM.INFO.S")["state"]["messages"] == 1
+
+
+@pytest.mark.req("CLU-REC-006", "STR-INF-015")
+@pytest.mark.parametrize(("compact_entries", "also"), [(10_000, "/seqs/1"), (10, "/spare")])
+def test_a_single_replica_of_which_nothing_is_left_is_offline(compact_entries: int, also: str) -> None:
+    """If neither the log nor the file that could stand in for it is readable, the stream can only be deleted."""
+    net, client, keeper = filled(replicas=1, compact_entries=compact_entries)
+    destroy(net, keeper, "/log", also)
     for endpoint in ("STREAM.INFO.S", "STREAM.PURGE.S"):
         error = client.api(endpoint)["error"]
         assert (error["err_code"], error["description"]) == (10194, "stream is offline: its log is damaged")
