@@ -6,6 +6,7 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from refjs.cluster.group_bodies import GroupBodies
+from refjs.cluster.logs import META
 from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.replica.stream_bodies import StreamBodies
 from refjs.storage.body_store import SEGMENT_SHIFT, LostBodyError
@@ -82,6 +83,8 @@ def check_erased(servers: Servers, names: list[str], tokens: set[bytes]) -> None
 
 def check_idle(servers: Servers) -> None:
     """Give the background work time to finish, and assert that no server writes after that."""
+    if servers.is_cluster:  # A restarted server can need six seconds to get its last metadata entry.
+        servers.run_until(lambda: len({each.raft.state.applied for each in servers.groups(META).values()}) == 1)
     servers.run(5 * SECOND)
     before = {name: drive.written for name, drive in servers.drives.items()}
     servers.run(2 * SECOND)

@@ -446,7 +446,10 @@ class Trace:
             servers.run(3 * SECOND)
         for name in ranges:
             servers.kill(name)
+        held = set(self.model.messages)
         self._check_damage(hit, is_everywhere=len(ranges) == self.replicas)
+        for name, place in ranges.items():  # A message that has returned can precede the damage too.
+            self._unproven |= {judge.last_before(judge.places_of(servers, name), place)} - held
 
     def _tamper(self, name: str, place: Place) -> None:
         drive, (file, at, end) = self.servers.drives[name], place
