@@ -356,9 +356,10 @@ class ConsumerHost(Worker):
         pending = self.consumer.pending.get(index.seq)
         if pending is None:
             return
+        is_ack = acks.is_plain(payload) or payload.startswith(acks.NEXT)
         if payload.startswith(acks.NAK):
             say.nak(name, index.seq, index.consumer_seq, deliveries_of(subject))
-        elif config.sample_freq and payload != acks.PROGRESS and config.ack_policy is AckPolicy.EXPLICIT:
+        elif config.sample_freq and is_ack and config.ack_policy is AckPolicy.EXPLICIT:
             since = pending.deadline - self.consumer.ack_wait(self.consumer.deliveries.get(index.seq, 1))
             percent = int(config.sample_freq.removesuffix("%"))
             count = deliveries_of(subject)

@@ -170,7 +170,7 @@ class DirectGet:
     ) -> None:
         """Send messages up to the requested limits, followed by an end-of-batch status message (STR-DIR-009)."""
         left = request.batch if request.batch > 0 else pending
-        room = request.max_bytes if request.max_bytes > 0 else _BYTES_MAX
+        room = request.max_bytes or _BYTES_MAX
         last: Seq = 0
         for message in messages:
             # If the request sets ``no_hdr``, sent messages do not reduce the reported number of pending messages.

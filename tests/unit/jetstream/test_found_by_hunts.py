@@ -149,3 +149,30 @@ def test_an_interest_stream_keeps_the_messages_of_a_consumer_that_a_restart_lose
     trace.restart(kill=True)
     created = trace.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": config})
     assert body_of(play_here(trace.trace())[created][0])["num_pending"] == 1
+
+
+@pytest.mark.req("STR-DIR-009")
+@pytest.mark.parametrize(("max_bytes", "sent"), [(-2, 1), (0, 2)])
+def test_a_direct_get_with_a_negative_max_bytes_ends_after_one_message(max_bytes: int, sent: int) -> None:
+    """Only 0 selects the default limit. The last reply is the end-of-batch status."""
+    trace = TraceBuilder()
+    trace.create(allow_direct=True)
+    trace.publish("%.a")
+    trace.publish("%.a")
+    lane = trace.ask("DIRECT.GET.%S", {"seq": 1, "batch": 2, "max_bytes": max_bytes})
+    assert len(play_here(trace.trace())[lane]) == sent + 1
+
+
+@pytest.mark.req("CON-MET-001")
+@pytest.mark.parametrize(("payload", "metrics"), [("x", 0), ("+ACK", 1), ("+NXT", 1)])
+def test_only_a_payload_that_acknowledges_a_message_is_sampled(payload: str, metrics: int) -> None:
+    """An unknown payload leaves the message pending."""
+    trace = TraceBuilder()
+    lane = trace.subscribe("$JS.EVENT.METRIC.CONSUMER.ACK.%S.C")
+    trace.create()
+    config: Json = {"durable_name": "C", "ack_policy": "explicit", "sample_freq": "100"}
+    trace.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": config})
+    trace.publish("%.a")
+    trace.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 1})
+    trace.ack("%S.C", 0, payload, confirmed=False)
+    assert len(play_here(trace.trace()).get(lane, [])) == metrics
