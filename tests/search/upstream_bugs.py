@@ -181,6 +181,26 @@ def restore_raised_first_seq(client: Client) -> tuple[object, object]:
     return client.restore("L").get("error"), None
 
 
+def restore_refused_consumer(client: Client) -> tuple[object, object]:
+    """A restore that fails because a consumer exceeds the new limits must leave no stream."""
+    client.create("X")
+    client.consume("X")
+    failed = "error" in client.restore("X", consumer_limits={"max_ack_pending": 3})
+    return (failed, "error" in client.api("STREAM.INFO.X")), (True, True)
+
+
+def restore_low_ack_floor(client: Client) -> tuple[object, object]:
+    """A consumer must keep its pending message in a restore, although the message before it was deleted."""
+    client.create("Y", storage="memory")
+    client.ask("Y.a", b"x")
+    client.ask("Y.b", b"x")
+    client.consume("Y", filter_subject="Y.b")
+    client.ask("$JS.API.CONSUMER.MSG.NEXT.Y.C")
+    client.api("STREAM.MSG.DELETE.Y", seq=1)
+    client.restore("Y")
+    return client.api("CONSUMER.INFO.Y.C")["num_ack_pending"], 1
+
+
 def recover_counters(client: Client, *, is_restarted: bool) -> object:
     """A sealed counter stream and a counter stream with delete markers must exist after a restart."""
     if not is_restarted:
@@ -214,6 +234,15 @@ def recover_start_beyond_end(client: Client, *, is_restarted: bool) -> object:
     return client.api("CONSUMER.INFO.P.C")["ack_floor"]["stream_seq"]
 
 
+def recover_consumer_limits(client: Client, *, is_restarted: bool) -> object:
+    """A durable consumer must not get an ``inactive_threshold`` from a restart."""
+    if not is_restarted:
+        client.create("T")
+        client.consume("T")
+        client.update("T", consumer_limits={"inactive_threshold": _HOUR})
+    return client.api("CONSUMER.INFO.T.C")["config"].get("inactive_threshold")
+
+
 def recover_empty_stream(client: Client, *, is_restarted: bool) -> object:
     """An empty stream with ``first_seq`` must have no ``last_ts`` after a kill."""
     if not is_restarted:
@@ -234,6 +263,8 @@ BUGS: Final[tuple[Callable[[Client], tuple[object, object]], ...]] = (
     mirror_beyond_end,
     restore_lowered_size,
     restore_raised_first_seq,
+    restore_refused_consumer,
+    restore_low_ack_floor,
 )
 """Each function returns the actual and the expected result."""
 
@@ -242,6 +273,7 @@ RESTART_BUGS: Final[dict[Callable[..., object], object]] = {
     recover_sealed_markers: True,
     recover_mirror_window: _HOUR,
     recover_start_beyond_end: 9,
+    recover_consumer_limits: None,
     recover_empty_stream: "0001-01-01T00:00:00Z",
 }
 """Each function must return the same result before and after a restart."""
