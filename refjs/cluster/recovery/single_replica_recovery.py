@@ -64,7 +64,7 @@ class SingleReplicaRecovery:
             ask_for_logs(self._logs, group, host)
             return
         label, found = f"JetStream stream '{host.account.name} > {host.name}' resumes", survivors_of(group)
-        if raft.last_index or found.is_first_file or self._had_only_one_file(group):
+        if raft.last_index or found.is_first_file or (found.damaged_bytes and self._had_only_one_file(group)):
             self._skip_damage(group, host, found, label, now)
             return
         rebuilt = self._rebuild(raft)
@@ -94,8 +94,8 @@ class SingleReplicaRecovery:
         term, last = max(ends + [(fact.term, index) for index, fact in facts.items()])
         if members_after(group, found.entries, last).everybody() != (raft.me,):
             return
-        if not found.is_end_intact and (last in found.entries or last == raft.last_index):
-            last += 1  # The damaged end of the file holds at least one entry that the journal does not know.
+        if not found.is_end_intact:
+            last += 1  # The journal is written late, so the damaged end may hold entries that it does not know.
         entries = read_log(group) | found.entries
         state, loss = salvage(group, host, entries, last, found.damaged_bytes // _MESSAGE_MIN + 1)
         text = f"{label} after losing {last - group.snapshot_index() - len(entries)} log entries: {loss}"

@@ -193,12 +193,35 @@ def destroy(net: ClusterNet, server: str, *endings: str) -> None:
 
 @pytest.mark.req("CLU-REC-006", "STR-SEQ-004")
 def test_a_single_replica_that_loses_its_only_log_file_resumes_after_its_last_sequence() -> None:
-    """The journal says which messages are lost."""
+    """The log names the lost messages, and the sequences that the damaged bytes could have held."""
     net, client, keeper = filled(replicas=1)
     destroy(net, keeper, "/log")
-    assert any(f"messages 1 to {STORED} are lost" in line.text for _, line in net.lines)
-    assert client.store("s", b"x")["seq"] > STORED
+    seq = client.store("s", b"x")["seq"]
+    assert seq > STORED
+    assert any(f"messages 1 to {seq - 1} are lost" in line.text for _, line in net.lines)
     assert client.api("STREAM.INFO.S")["state"]["messages"] == 1
+
+
+@pytest.mark.req("CLU-REC-006", "STR-SEQ-004")
+@pytest.mark.parametrize(("kept", "filler"), [(0, b"?"), (0.2, b"?"), (0, b"")], ids=["all", "end", "removed"])
+def test_no_sequence_is_used_again_if_the_damage_extends_past_the_journal(kept: float, filler: bytes) -> None:
+    """A kill loses the journal's newest facts. Without a damaged range to measure, the stream must stay offline."""
+    net, client, keeper = filled(replicas=1)
+    for _ in range(20):
+        client.store("s", b"x")
+    net.kill(keeper)
+    disk, name = net.disks[keeper], log_of(net, keeper)
+    data = disk.read(name)
+    if filler:
+        disk.replace(name, data[: int(kept * len(data))].ljust(len(data), filler))
+    else:
+        disk.remove(name)
+    net.start(keeper)
+    net.run(30 * SECOND)
+    if filler:
+        assert client.store("s", b"x")["seq"] > STORED + 20
+    else:
+        assert client.api("STREAM.INFO.S")["error"]["err_code"] == 10194
 
 
 @pytest.mark.req("CLU-REC-006", "STR-INF-015")
