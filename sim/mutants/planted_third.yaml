@@ -101,7 +101,7 @@
   faulty: pass
 # A route loses one delivery from an origin stream to a mirror on another server, and the next delivery arrives. The
 # mirror never stores the lost message.
-- name: a mirror ignores a gap in its deliveries
+- name: a mirror or source accepts a skipped consumer sequence
   story: A mirror or source requests a new consumer after a repeated consumer sequence, but not after a skipped one.
   module: refjs.jetstream.streams.sources
   function: SourceReader._receive
