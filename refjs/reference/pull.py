@@ -59,7 +59,8 @@ class PullQueue:
 
     def add(self, request: PullRequest, now: int) -> None:
         """Queue a pull request and deliver any available messages, or reject the request with a status message."""
-        request.status = self._check_pin(request, now) or self.check(request)
+        is_too_large = 0 < self.consumer.config.max_batch < request.batch  # The server checks this before the pin.
+        request.status = ("" if is_too_large else self._check_pin(request, now)) or self.check(request)
         if not request.status:
             self.join(request, now)
 
