@@ -106,9 +106,10 @@ def domain_mappings(domain: str) -> tuple[MappingConfig, ...]:
     return tuple([MappingConfig(source, (MapTarget(to),)) for source, to in plain + buckets])
 
 
-def default_domain_mapping(domain: str) -> MappingConfig:
-    """Return the mapping that redirects all of an account's JetStream requests to ``domain`` (CFG-TOP-008)."""
-    return MappingConfig("$JS.API.>", (MapTarget(f"$JS.{domain}.API.>"),))
+def default_domain_mappings(domain: str) -> tuple[MappingConfig, ...]:
+    """Return the mappings that redirect all of an account's JetStream requests to ``domain`` (CFG-TOP-008)."""
+    buckets = [MappingConfig(words, (MapTarget(f"$JS.{domain}.API.{words}"),)) for words in _BUCKETS]
+    return (MappingConfig("$JS.API.>", (MapTarget(f"$JS.{domain}.API.>"),)), *buckets)
 
 
 def find_mapping_fault(config: MappingConfig) -> str:

@@ -77,6 +77,10 @@ class GroupedClusterView(ClusterView):
         info = GroupInfo(self._options.cluster_name)
         group = self._logs.groups.get(assignment.group)
         if group is None:
+            if self.all_offline(assignment):
+                storage = decode_stream_config(assignment.config).storage
+                info.group = stream_group_name(assignment.group, len(assignment.peers), storage)
+                info.replicas = [PeerInfo(ServerId(each), current=False, offline=True) for each in assignment.peers]
             return info
         info.leader = group.raft.leader
         if len(assignment.holders()) == 1:
@@ -85,7 +89,9 @@ class GroupedClusterView(ClusterView):
         info.group = stream_group_name(assignment.group, len(assignment.peers), config.storage)
         info.leader_since = group.led_since
         info.traffic_account = self._options.security.system_account
-        info.replicas = [each for each in self.members(group.name) if each.name != info.leader]
+        # A server that was removed from the cluster stays in the group until its replacement has caught up.
+        servers = self._logs.groups[META].raft.members.everybody()
+        info.replicas = [each for each in self.members(group.name) if each.name != info.leader and each.name in servers]
         if assignment.move is not None:
             listed, now = info.servers(), self._logs.now
             joining = [ServerId(each) for each in assignment.peers if each not in listed]
@@ -158,6 +164,8 @@ class GroupedClusterView(ClusterView):
         return None
 
     def why_it_stays(self, assignment: AssignStream, wanted: StreamConfig) -> ApiError | None:
+        if self.all_offline(assignment):  # Nobody would confirm the update.
+            return table.STREAM_OFFLINE
         keep = self._may_stay(assignment, wanted)
         refused = why_it_stays(assignment, wanted) or self._check_growth(assignment, wanted)
         if refused is not None or keep == assignment.peers:
@@ -229,6 +237,7 @@ class GroupedClusterView(ClusterView):
         fit = [peer for peer in raft.peers if peer != raft.me and self._suits(peer, wish)]
         if not fit:
             return table.CLUSTER_NO_PEERS.filled("no replacement peer connected")
+        fit.sort(key=lambda peer: peer < raft.me)  # Among equals, repeated step-downs go round all servers.
         return max(fit, key=lambda peer: raft.state.progress[peer].match)
 
     def _suits(self, peer: ServerId, wish: Placement) -> bool:

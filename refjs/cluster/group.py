@@ -71,7 +71,7 @@ class Group:
         "work",
     )
 
-    def __init__(self, name: str, raft: Raft, all_touched: list[Group]) -> None:  # noqa: PLR0915 - one per attribute  # noqa: PLR0915 - one per attribute
+    def __init__(self, name: str, raft: Raft, all_touched: list[Group]) -> None:  # noqa: PLR0915 - one per attribute
         self.name = name
         self.raft = raft
         self.catch_up = CatchUp(raft.state)
@@ -257,6 +257,11 @@ class Group:
     def others(self) -> list[ServerId]:
         """Return the other members of the group, including the learners."""
         return [each for each in self.raft.members.everybody() if each != self.raft.me]
+
+    def turn(self) -> int:
+        """Return this server's place in the order of early elections, which differs between groups."""
+        peers = self.raft.peers
+        return (peers.index(self.raft.me) + sum(self.name.encode())) % len(peers) if self.raft.me in peers else 0
 
     def comes_from(self, server: ServerId, members: Peers) -> bool:
         """Return whether a stream is moving away from ``server`` and all its old servers have left the cluster.

@@ -6,26 +6,33 @@ request that arrived in between would get no response. A handover closes that ga
 1. The leader sends ``PAUSE`` to every server. Each server delays its clients' messages for the group
    (``cluster.paused_input``) and replies with ``PAUSED``.
 2. A route keeps its order, so the leader has received every earlier request once it has all replies. The leader
-   answers those requests and then starts the Raft leadership transfer.
-3. The next leader advertises its subscriptions and sends ``RESUME``. Each server then processes the delayed messages.
+   answers those requests, sends its pins and fast batches to the successor, and starts the Raft leadership transfer.
+3. The next leader advertises its subscriptions and sends ``RESUME``. Each server then processes the delayed messages,
+   and the old leader repeats the pull requests that were waiting (``cluster.pull_recovery``).
 
-A handover only delays messages before they are routed. It never copies or resends one, so the safety of a group does
+A handover only delays publishes before they are routed. It never copies or resends one, so the safety of a group does
 not depend on it. Each step has a timeout, after which the transfer proceeds and the servers resume.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import suppress
 from typing import Final, final
 
 from refjs.broker.broker import Broker
 from refjs.cluster.events import SendPeer
 from refjs.cluster.group import Group
 from refjs.cluster.logs import META, ClusterLogs
-from refjs.cluster.messages import HandoverNotice, HandoverScope, HandoverStage
+from refjs.cluster.messages import HandoverNotice, HandoverScope, HandoverStage, ReplicaNote
 from refjs.cluster.paused_input import PausedInput
+from refjs.cluster.pull_recovery import PullRecovery
+from refjs.cluster.replica_work import Topic
 from refjs.cluster.roster import Roster
 from refjs.engine.timers import Timer
+from refjs.jetstream.streams.sessions import adopt_sessions, take_pull_requests, write_sessions
+from refjs.jetstream.streams.stream_host import StreamHost
+from refjs.storage.codec import CorruptData, Reader, Writer
 from refjs.subject.grammar import is_valid_literal
 from refjs.types.capability import Capability
 from refjs.types.log_line import Level
@@ -75,10 +82,13 @@ class Handovers:
         self._advertise = advertise
         self._is_querying = is_querying
         self.input = PausedInput(broker)
+        self.pulls = PullRecovery(broker, roster)
         self.is_active = False
         """Whether input must pass through ``input``, and ``advance`` must be called after each event."""
         self._departures: dict[str, _Departure] = {}
         self._paused_until: dict[str, Nanos] = {}
+        self._sessions: dict[str, bytes] = {}
+        """The sessions that this server continues if it is the next leader of a paused group."""
         self._has_resumed = False
         self._timer = Timer(lambda _now: None)
 
@@ -106,9 +116,19 @@ class Handovers:
             self._pause(notice.group, notice.scope)
             self._send([notice.sender], HandoverNotice(self._roster.me, HandoverStage.PAUSED, notice.group))
         elif notice.stage is HandoverStage.RESUME:
-            self._resume(notice.group)
+            self._resume(notice.group, notice.sender)
         elif notice.group in self._departures:
             self._departures[notice.group].awaited.pop(notice.sender, None)
+
+    def receive_sessions(self, note: ReplicaNote) -> None:
+        """Keep the sessions of a leader that has chosen this server as its successor."""
+        if note.group in self._paused_until:
+            self._sessions[note.group] = note.body
+
+    def lose(self, server: ServerId, now: Nanos) -> None:
+        """Start recovering the pull requests that waited on an unreachable server."""
+        self.pulls.lose(server, now)
+        self.is_active |= len(self.pulls.orphans) > 0
 
     def advance(self, now: Nanos) -> bool:
         """Take the steps that have become possible. Return whether they created work for the broker or for Raft.
@@ -119,16 +139,23 @@ class Handovers:
         for name, until in list(self._paused_until.items()):
             group = self._logs.groups.get(name)
             if group is not None and group.raft.leads() and name not in self._departures:
+                has_work |= self._adopt_sessions(group)
                 self._announce_resume(name, now)
             elif now >= until or self.input.is_full():
                 self._resume(name)
+        is_due = self._has_resumed or now >= self.pulls.retry_at
+        if is_due and self.pulls.orphans and self.pulls.send_orphans(now, self.input.covers):
+            has_work = True
+            self._broker.engine.router.deliver_posts()  # These requests are older than the delayed input.
         if self._has_resumed:
             self._has_resumed, has_work = False, True
             self.input.release(now)
-        self.is_active = bool(self._paused_until or self._departures)
+        self.is_active = bool(self._paused_until or self._departures or self.pulls.orphans)
         deadlines = [
             each.began + (REPLY_TIMEOUT if each.awaited else DRAIN_TIMEOUT) for each in self._departures.values()
         ]
+        if self.pulls.orphans:
+            deadlines.append(self.pulls.retry_at)
         self._logs.timers.set(self._timer, min([*deadlines, *self._paused_until.values()], default=None))
         return has_work
 
@@ -136,6 +163,8 @@ class Handovers:
         """Process all delayed input, because this server is about to stop."""
         for name in list(self._paused_until):
             self._resume(name)
+        self.pulls.send_orphans(now, self.input.covers)
+        self.pulls.end_orphans()
         self.input.release(now)
 
     def _start_transfers(self, now: Nanos) -> bool:
@@ -156,7 +185,9 @@ class Handovers:
             elif not group.raft.leads():
                 del self._departures[name]
             elif (is_drained := is_paused and self._is_drained(group, now)) or now >= departure.began + DRAIN_TIMEOUT:
-                if not is_drained:
+                if is_drained:
+                    self._pass_sessions_on(group, departure.successor, now)
+                else:
                     self._logs.log(
                         Level.WARN, f"JetStream group {name}: the leader steps down with requests in progress"
                     )
@@ -165,6 +196,32 @@ class Handovers:
                 group.touch()
                 has_started = True
         return has_started
+
+    def _pass_sessions_on(self, group: Group, successor: ServerId, now: Nanos) -> None:
+        """Send the pins and fast batches to the successor, and hold the pull requests until there is a next leader."""
+        host = self._host_of(group)
+        if host is None or not host.leading or not self._roster.understands(successor, Capability.SESSIONS):
+            return
+        for subject, request in take_pull_requests(host):
+            self.pulls.repeat(host.account, subject, request, now)
+        writer = Writer()
+        writer.u64(group.raft.last_index)
+        write_sessions(host, writer)
+        self._sessions[group.name] = writer.done()  # This server continues if the transfer fails.
+        self._logs.send(successor, group, Topic.SESSIONS, self._sessions[group.name])
+
+    def _adopt_sessions(self, group: Group) -> bool:
+        """Continue the previous leader's sessions, unless another leader came in between. Return whether it had any."""
+        host, data = self._host_of(group), self._sessions.pop(group.name, b"")
+        if host is not None and host.leading and data:
+            with suppress(CorruptData):  # The clients then start new sessions, as they do after a failure.
+                reader = Reader(data)
+                if group.raft.state.lead_began <= reader.u64() + 1:
+                    adopt_sessions(host, reader)
+        return len(data) > 0
+
+    def _host_of(self, group: Group) -> StreamHost | None:
+        return None if self._broker.jetstream is None else self._broker.jetstream.host_of(group.name)
 
     def _is_drained(self, group: Group, now: Nanos) -> bool:
         """Return whether this leader has answered every request that it has received for ``group``.
@@ -179,7 +236,7 @@ class Handovers:
         """Return the messages that ``group`` serves, or None if this server does not serve the group's stream."""
         if group.name == META:
             return HandoverScope("", [], [])
-        host = None if self._broker.jetstream is None else self._broker.jetstream.host_of(group.name)
+        host = self._host_of(group)
         if host is None:
             return None
         config = host.replica.stream.config
@@ -194,7 +251,11 @@ class Handovers:
         self.input.pause(group, scope)
         self.is_active = True
 
-    def _resume(self, group: str) -> None:
+    def _resume(self, group: str, leader: str = "") -> None:
+        scope = self.input.scope_of(group)
+        if leader and scope is not None and scope.streams:
+            self.pulls.note_leader(scope.account, scope.streams[0], leader)
+        self._sessions.pop(group, None)
         if self._paused_until.pop(group, None) is not None:
             self.input.resume(group)
             self._has_resumed = True
@@ -203,7 +264,7 @@ class Handovers:
         self._advertise(now)  # The other servers must know this leader's subscriptions before they resume.
         others = [each for each in self._roster.others if self._all_understand([each])]
         self._send(others, HandoverNotice(self._roster.me, HandoverStage.RESUME, group))
-        self._resume(group)
+        self._resume(group, self._roster.me)
 
     def _online(self) -> list[ServerId]:
         return [each for each in self._roster.others if self._roster.online(each, self._logs.now)]

@@ -209,9 +209,12 @@ class ClusterLogs(Logs):
             not is_initial_member and raft.last_index == 0
         ):  # Check the log rather than the files, because a crash may have left partly created files.
             raft.await_leader(assignment.term)
-        begins = is_initial_member and raft.last_index == 0 and self._first_leader(assignment) == self._options.me
+        is_first = is_initial_member and self._first_leader(assignment, is_new=is_new) == self._options.me
+        begins = is_first and raft.last_index == 0
         if begins or not group.has_others():  # a group with one voter does not need to wait for an election timeout
             raft.campaign_now(self.now)
+        else:
+            raft.campaign_soon(group.turn(), self.now)
         self.follow(assignment)
         return log, Replica(config, assignment.timestamp, profile, group.body_store)
 
@@ -407,12 +410,16 @@ class ClusterLogs(Logs):
             group.raft.step(request, self.now)
         group.touch_if_changed()
 
-    def _first_leader(self, assignment: AssignStream) -> str:
+    def _first_leader(self, assignment: AssignStream, *, is_new: bool) -> str:
         """Return the server that starts the first election of a new Raft group.
 
-        The first candidate is chosen by hashing the group's name, which spreads stream leaders across the servers.
+        The first candidate is chosen by hashing the group's name, which spreads stream leaders across the servers. An
+        offline server is passed over, unless this server may just have started and not yet know who is online.
         """
-        return assignment.initial_members[sum(assignment.group.encode()) % len(assignment.initial_members)]
+        members = assignment.initial_members
+        first = sum(assignment.group.encode()) % len(members)
+        order = _servers(members[first:] + members[:first])
+        return next((each for each in order if is_new and self._roster.online(each, self.now)), order[0])
 
     def _open(self, name: str, servers: list[ServerId], *, is_new: bool = False) -> Group:
         file, cipher = log_of(self._disk, name, self._keys).open_with_current_key()

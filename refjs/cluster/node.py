@@ -60,6 +60,7 @@ from refjs.cluster.recovery.lost_quorums import LostQuorums
 from refjs.cluster.recovery.membership_manager import MembershipManager
 from refjs.cluster.recovery.quorum_override import QuorumOverride
 from refjs.cluster.recovery.single_replica_recovery import SingleReplicaRecovery
+from refjs.cluster.replica_work import Topic
 from refjs.cluster.roster import Roster
 from refjs.cluster.storage_limits import StorageLimits
 from refjs.engine import tracing
@@ -80,6 +81,7 @@ from refjs.engine.options import BrokerOptions
 from refjs.engine.process_info import ProcessInfo
 from refjs.engine.router import RouteTo
 from refjs.jetstream.api.metadata_requests import MetadataRequests
+from refjs.jetstream.consumers.pull_requests import NEXT
 from refjs.jetstream.streams.leader_advisories import publish_metadata_leader
 from refjs.raft.messages import AppendEntries, InstallSnapshot
 from refjs.storage.cipher import Keyring, NoKeys
@@ -148,6 +150,7 @@ class Node:
             advertise=self._interest.send_updates,
             is_querying=self._leader_queries.is_waiting,
         )
+        self._pulls = self._handovers.pulls
         self._single_replica_recovery = SingleReplicaRecovery(self._logs, self.broker.engine)
         self._quorum_override = QuorumOverride(self._logs, self.broker.engine)
         self._compaction = GroupCompaction(self._logs, cluster.compact_entries)
@@ -176,6 +179,7 @@ class Node:
         is_status_due = now >= self._roster.send_at
         if is_status_due:
             self._accounts.tick(now)
+            self._pulls.look_after(now)
             self._look_after(now)
         effects: list[NodeEffect] = []
         self._finish_turn(effects, now)
@@ -192,10 +196,16 @@ class Node:
             effects += self._outgoing
             self._outgoing.clear()
         if self.broker.engine.router.routed:
-            effects += [SendPeer(ServerId(routed.peer), routed) for routed in self.broker.engine.router.take_routed()]
+            self._route(effects, now)
         if self._wanted:
             self._sync(effects)
         return effects
+
+    def _route(self, effects: list[NodeEffect], now: Nanos) -> None:
+        for routed in self.broker.engine.router.take_routed():
+            effects.append(SendPeer(ServerId(routed.peer), routed))
+            if routed.message.reply and routed.message.target.startswith(NEXT):
+                self._pulls.note_request(routed, now)
 
     def end(self) -> None:
         """Release most of the node's memory without waiting for garbage collection. Do not call ``step`` afterwards."""
@@ -257,6 +267,11 @@ class Node:
             case DiskFailed():
                 self._logs.fault = event.reason
                 self.broker.take(event, now)
+            case Stopping():
+                for group in self._logs.groups.values():  # A follower that loses its quorum still serves direct gets.
+                    group.raft.beat_now(now)
+                    group.touch()
+                self.broker.take(event, now)
             case JetStreamSwitched():
                 raise AssertionError("JetStream cannot be enabled or disabled at run time in a cluster")
             case _:  # the broker handles all other events
@@ -269,6 +284,9 @@ class Node:
                 self._interest.found(event.peer, event.capabilities)  # the snapshot must precede all other messages
                 self._roster.found(event.peer, event.capabilities)
                 self._accounts.lost(event.peer)  # the server may have restarted, so its next status starts afresh
+                for group in self._logs.groups.values():
+                    group.raft.find(event.peer, group.turn(), now)
+                    group.touch()
             case PeerLost():
                 self._lose(event.peer, now)
             case ClusterBootstrapped():
@@ -305,11 +323,7 @@ class Node:
         if isinstance(message, GroupMessage):
             self._receive_raft(message, now)
         elif isinstance(message, RouteTo):
-            account = self.broker.accounts.get(message.account)
-            if account is not None and message.traced is None:
-                self.broker.engine.router.receive_routed(account, message)
-            elif account is not None and message.traced is not None:
-                tracing.receive(self.broker.engine, account, message, message.traced)
+            self._receive_routed(message)
         elif isinstance(message, (InterestUpdate, InterestHeartbeat, InterestRequest, InterestSnapshot)):
             self._interest.receive(message, now)
             self._accounts.load_advertised(message)
@@ -319,14 +333,28 @@ class Node:
         elif isinstance(message, AccountNote):
             self._accounts.receive(message)
         elif isinstance(message, ReplicaNote):
-            if self._storage_limits is None or self._storage_limits.admits_note(message):
-                self._logs.hear_note(message)
+            self._receive_note(message)
         elif isinstance(message, (LeaderQuery, LeaderReply)):
             self._leader_queries.receive(message, now)
         elif isinstance(message, HandoverNotice):
             self._handovers.receive(message)
         else:
             self._hear(message)
+
+    def _receive_routed(self, routed: RouteTo) -> None:
+        account = self.broker.accounts.get(routed.account)
+        if self._pulls.inboxes:
+            self._pulls.note_reply(routed)
+        if account is not None and routed.traced is None:
+            self.broker.engine.router.receive_routed(account, routed)
+        elif account is not None and routed.traced is not None:
+            tracing.receive(self.broker.engine, account, routed, routed.traced)
+
+    def _receive_note(self, note: ReplicaNote) -> None:
+        if note.topic == Topic.SESSIONS.value:
+            self._handovers.receive_sessions(note)
+        elif self._storage_limits is None or self._storage_limits.admits_note(note):
+            self._logs.hear_note(note)
 
     def _receive_raft(self, received: GroupMessage, now: Nanos) -> None:
         """Deliver as much of a Raft message as the server has room for, and record the leader's commit index."""
@@ -358,6 +386,7 @@ class Node:
         self._roster.lost(peer)
         self._interest.lost(peer)
         self._accounts.lost(peer)
+        self._handovers.lose(peer, now)
         for group in self._logs.groups.values():
             group.raft.lose(peer, now)
             group.touch()

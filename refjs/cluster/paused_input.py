@@ -79,6 +79,10 @@ class PausedInput:
         for subject in scope.subjects:
             paused.subjects.insert(subject, group)
 
+    def scope_of(self, group: str) -> HandoverScope | None:
+        """Return the messages that are delayed for ``group``, or None if the group is not paused."""
+        return self._scopes.get(group)
+
     def resume(self, group: str) -> None:
         """Stop delaying the messages for ``group``. The input that already waits is processed by ``release``."""
         scope = self._scopes.pop(group, None)
@@ -166,17 +170,18 @@ class PausedInput:
             subject = account.mappings.apply(subject, self._rng)
         if self._is_meta_paused and subject.startswith(_API) and not subject.startswith(_NOT_FOR_META):
             return True
-        if self._covers(account.name, subject):
+        if self.covers(account.name, subject):
             return True
         cross_account = account.route(subject).cross_account
         if cross_account is None:
             return False
-        if any(self._covers(each.name, each.subject) for each in cross_account.accounts):
+        if any(self.covers(each.name, each.subject) for each in cross_account.accounts):
             return True
         imports = [each for each in account.config.service_imports if matches(service_name(each), subject)]
         return any(self._may_cover(each.account, each.subject.encode()) for each in imports)
 
-    def _covers(self, account: str, subject: Subject) -> bool:
+    def covers(self, account: str, subject: Subject) -> bool:
+        """Return whether ``subject`` addresses a paused stream of ``account``."""
         paused = self._accounts.get(account)
         return paused is not None and paused.covers(subject)
 

@@ -25,6 +25,7 @@ class Topic(IntEnum):
     BODIES = 4
     LOG_REQUEST = 5
     LOG = 6
+    SESSIONS = 7
 
 
 @final

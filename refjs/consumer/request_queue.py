@@ -1,6 +1,6 @@
 """The pull requests that wait for a consumer's messages (CON-PUL).
 
-Pull requests exist only in the leader's memory and are not replicated, so a new leader starts with an empty queue. A
+Pull requests exist only in the leader's memory. After a leader change, ``cluster.pull_recovery`` sends them again. A
 ``RequestOrder`` decides which request is served next. This module implements round-robin order, and ``priority_order``
 implements the priority policies.
 """

@@ -52,7 +52,7 @@ def data_timers(host: StreamHost) -> Iterator[DataTimer]:
         ("expiry", host._timer),
         ("schedule", host._scheduler._timer),
         ("batch", host._batches._timer),
-        ("batch", host._fast_batches._timer),
+        ("batch", host.fast_batches._timer),
     )
     for kind, timer in timers:
         if timer.deadline is not None:
@@ -73,13 +73,13 @@ def _deadlines(host: ConsumerHost) -> Iterator[tuple[str, Nanos | None]]:
         yield "inactivity", host._idle.deadline()
     if isinstance(service, PushDelivery) and service._next_at > host.engine.now:
         yield "rate_limit", service._next_at
-    if isinstance(service, PullRequests) and service._pin.name and not _keeps_pin(service):
-        yield "pin", service._pin.until
+    if isinstance(service, PullRequests) and service.pin.name and not _keeps_pin(service):
+        yield "pin", service.pin.until
 
 
 def _keeps_pin(service: PullRequests) -> bool:
     """Return whether the pinned client is waiting for messages, and so will renew its pin in real time."""
-    name = service._pin.name
+    name = service.pin.name
     return bool(name) and any(request.priority_options.pin == name for request in service._queue.all())
 
 
@@ -93,7 +93,7 @@ def shift_real_timers(broker: Broker, by: Nanos) -> None:
     timers = broker.engine.timers
     unmoved = {broker._sync_timer}
     for host in stream_hosts(broker):
-        unmoved.update((host._timer, host._scheduler._timer, host._batches._timer, host._fast_batches._timer))
+        unmoved.update((host._timer, host._scheduler._timer, host._batches._timer, host.fast_batches._timer))
         for consumer in host.consumers.values():
             unmoved.add(consumer._timer)
             _shift_consumer(consumer, by)
@@ -116,7 +116,7 @@ def _shift_consumer(host: ConsumerHost, by: Nanos) -> None:
             request.next_heartbeat += by
         queue._deadlines = [(at + by, order, request) for at, order, request in queue._deadlines]
         if _keeps_pin(service):
-            service._pin.until += by
+            service.pin.until += by
     if by > 0 and service.active():
         # The client listens until the end of the jump, even if the inactivity check is not due before then.
         host._idle.since = max(host._idle.since, host.engine.now) + by

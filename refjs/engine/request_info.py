@@ -10,9 +10,12 @@ from refjs.engine.connection import Connection, LeafOrigin
 from refjs.engine.options import BrokerOptions
 from refjs.types.json_members import Members
 from refjs.types.message import Client, Message
+from refjs.types.units import Subject
 from refjs.wire import headers
 
 HEADER: Final = b"Nats-Request-Info"
+FAST_BATCH: Final = b".$FI"
+"""The suffix of the reply subject that identifies a fast batch message (STR-FST-001)."""
 _LINE: Final = b"\r\nNats-Request-Info:"
 
 
@@ -20,7 +23,7 @@ _LINE: Final = b"\r\nNats-Request-Info:"
 class RequestInfo:
     """The details about a requesting client that service imports pass on to the exporting account."""
 
-    __slots__ = ("_connection", "_importer", "_includes_server", "_origin", "_server", "_shared", "account")
+    __slots__ = ("_connection", "_importer", "_includes_server", "_origin", "_server", "_shared", "account", "reply")
 
     def __init__(self, origin: Client | None, importer: str, server: BrokerOptions, *, share: bool) -> None:
         """Describe a request as it enters its first service import.
@@ -33,6 +36,8 @@ class RequestInfo:
         self._connection = direct if isinstance(direct, Connection) else None
         self.account = importer
         """The account in which the request originated."""
+        self.reply: Subject = b""
+        """The requester's own reply subject, if it controls a fast batch (STR-FST-001)."""
         self._importer = ""
         self._server = server
         self._shared = share
@@ -41,7 +46,7 @@ class RequestInfo:
     def through(self, importer: str, *, share: bool) -> RequestInfo:
         """Return a copy of the requester's details for a request that the account ``importer`` forwards again."""
         further = RequestInfo(self._origin, self.account, self._server, share=self._shared)
-        further._importer = importer
+        further._importer, further.reply = importer, self.reply
         further._includes_server = self._includes_server or share
         return further
 
@@ -89,6 +94,7 @@ class RequestInfo:
             members.some_texts("tags", tags_of(who))
             members.text("kind", "Client" if client_type(who.kind) else "Leafnode")
             members.some_text("client_type", client_type(who.kind))
+        members.some_text("reply", self.reply.decode(errors="replace"))
         return members.done()
 
 
@@ -111,17 +117,28 @@ def with_account(request: Message, account: str) -> Message:
     value = headers.get(block, HEADER)
     if value is None:
         return request
-    try:
-        parsed: object = json.loads(value.decode("utf-8", "replace"))
-    except (ValueError, RecursionError):
-        parsed = None
-    fields: dict[str, object] = parsed if isinstance(parsed, dict) else {}
+    fields = _read_fields(value)
     if [fields[name] for name in fields if name.lower() == "acc"] == [account]:
         return request
     # Go's decoder ignores the case of a field's name. No genuine field is nested, except for the list of tags.
     kept = {name: each for name, each in fields.items() if name == "acc" or (name.lower() != "acc" and _is_flat(each))}
     text = json.dumps(kept | {"acc": account}, separators=(",", ":")).encode()
     return request.with_headers(headers.with_headers(headers.without(block, [HEADER]), [(HEADER, text)]))
+
+
+def original_reply(request: Message) -> Subject:
+    """Return the reply subject of a fast batch message from before a service import, or else the reply subject."""
+    value = headers.get(request.headers(), HEADER) if request.reply.startswith(b"_R_.") else None
+    reply = _read_fields(value).get("reply") if value and FAST_BATCH in value else None
+    return reply.encode(errors="replace") if isinstance(reply, str) else request.reply
+
+
+def _read_fields(value: bytes) -> dict[str, object]:
+    try:
+        parsed: object = json.loads(value.decode("utf-8", "replace"))
+    except (ValueError, RecursionError):
+        parsed = None
+    return parsed if isinstance(parsed, dict) else {}
 
 
 def _is_flat(value: object) -> bool:

@@ -340,3 +340,4 @@ CLUSTER_RESCUE: Final = ApiError(400, 10224, "JetStream system rescue not applie
 CONSUMER_STREAM_IDENTITY_MISMATCH: Final = ApiError(400, 10225, "consumer's stream identity does not match: {msg}")
 STREAM_RECONFIGURE_IN_PROGRESS: Final = ApiError(400, 10226, "stream reconfiguration already in progress")
 MESSAGE_SOURCE_HDR_NOT_ALLOWED: Final = ApiError(400, 10227, "message stream source header is not allowed")
+SOURCE_CONSUMER_FLOW_CONTROL_STALLED: Final = ApiError(500, 10228, "stream source consumer stalled on flow control")

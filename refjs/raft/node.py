@@ -242,6 +242,31 @@ class Raft:
             if early is not None:
                 self.step(early, now)
 
+    def find(self, peer: ServerId, turn: int, now: Nanos) -> None:
+        """Handle a new connection to ``peer``. A leader schedules a heartbeat, and others look for a leader."""
+        state = self.state
+        if state.role is not Role.LEADER:
+            self.campaign_soon(turn, now)
+        elif peer in state.progress:
+            state.heartbeat_at = now
+
+    def beat_now(self, now: Nanos) -> None:
+        """Send a heartbeat ahead of time, which tells the followers the commit index."""
+        state = self.state
+        if state.role is Role.LEADER and not self.halted:
+            state.now = now
+            beat(state)
+
+    def campaign_soon(self, turn: int, now: Nanos) -> None:
+        """Shorten the election timeout of a server that knows no leader to little more than a heartbeat interval.
+
+        A pre-vote cannot depose a leader, so an early attempt is harmless. Servers with different values of ``turn``
+        campaign at different times.
+        """
+        state, config = self.state, self.state.config
+        if config.prevote and config.sticky and not state.leader and state.memory_log.last_index:
+            state.election_at = min(state.election_at, now + config.heartbeat * (5 + turn) // 4)
+
     def _turn_after(self, peer: ServerId) -> int:
         """Return this server's position in the order in which followers campaign after losing the leader ``peer``.
 

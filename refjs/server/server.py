@@ -280,7 +280,8 @@ class Server:
             self._leafnodes.close()
             self._gauges.closed_listeners += ("leafnode",) if self._leafnodes.port else ()
         if self._routes is not None:
-            self._routes.retire()
+            others = self._routes.retire()
+            self._elsewhere = (others.clients, others.websockets, others.leafnodes)
         announcement = self._announcement(lame_duck=True)
         await retire(self._node, announcement)
 

@@ -32,6 +32,8 @@ class Capability(Enum):
     """The frame with which replicas fetch messages and entries from each other (``cluster.messages.ReplicaNote``)."""
     STORE_FORMAT_7 = "store-format-7"
     """The log entries with ``DeleteConsumer.keeps_messages`` and ``PublishBatch.admits_rollups``."""
+    SESSIONS = "sessions"
+    """The note with pins and fast batches (``cluster.handover``), and repeated pulls (``cluster.pull_recovery``)."""
 
 
 Capabilities: TypeAlias = frozenset[Capability]

@@ -10,7 +10,7 @@ from typing import TypeAlias, final
 
 from refjs.account.account import Account, StreamLink
 from refjs.account.config import AccountConfig, MappingConfig, ServiceExport, ServiceImport, StreamImport
-from refjs.account.mapping import default_domain_mapping, domain_mappings, make_mappings
+from refjs.account.mapping import default_domain_mappings, domain_mappings, make_mappings
 from refjs.account.route import ServiceRoute
 from refjs.account.sharing_rules import (
     closes_cycle,
@@ -127,11 +127,11 @@ class Sharing(AccountWatcher):
         """Return an account's configured subject mappings and the mappings for the server's JetStream domains."""
         options = self._engine.options
         configs = list(account.config.mappings)
-        if options.jetstream and options.domain and account is not self._engine.accounts.system:
+        if options.jetstream and options.domain:
             configs += domain_mappings(options.domain)
         for name, domain in options.default_js_domains:
             if name == account.name and domain:
-                configs.append(default_domain_mapping(domain))
+                configs += default_domain_mappings(domain)
         return configs
 
     # -- cross-account routes -----------------------------------------------------------------------------------

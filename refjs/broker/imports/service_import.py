@@ -11,7 +11,7 @@ from refjs.broker.imports.service_latency import BAD_REQUEST, is_metric, start_p
 from refjs.broker.imports.service_replies import ExpectedReply, ServiceReplies
 from refjs.engine.engine import Engine
 from refjs.engine.message_trace import DEST, DISABLED, MessageTrace, destination
-from refjs.engine.request_info import RequestInfo, with_request_info
+from refjs.engine.request_info import FAST_BATCH, RequestInfo, with_request_info
 from refjs.subject.transform import Transform
 from refjs.types.message import Message
 from refjs.types.units import Subject
@@ -66,6 +66,9 @@ class ServiceImportRoute(ServiceRoute):
         before = self._engine.router.requester
         if before is None:
             info = RequestInfo(message.origin, self._importer.name, self._engine.options, share=self._share)
+            info.reply = (
+                message.reply if message.reply.endswith(FAST_BATCH) and self._engine.profile.fast_batches else b""
+            )
         else:
             info = before.through(self._importer.name, share=self._share)
         if self._exporter is self._engine.accounts.system:

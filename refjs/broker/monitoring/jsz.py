@@ -67,7 +67,9 @@ def read_options(given: PageOptions) -> JszOptions:
 
 
 def jsz(source: PageSource, options: JszOptions) -> str:
-    """Return the ``/jsz`` page."""
+    """Return the ``/jsz`` page. Raise ``BadOptionError`` if only the meta leader should respond, and this is not it."""
+    if options.leader_only and (source.jetstream is None or not source.jetstream.leads()):
+        raise BadOptionError("filtered response: not leader")
     members = Members()
     add_jetstream_stats(members, source)
     members.text("server_id", source.server_id)

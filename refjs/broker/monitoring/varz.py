@@ -32,7 +32,7 @@ def varz(source: PageSource) -> str:
     members.text("go", facts.runtime)
     members.text("host", options.host)
     members.number("port", options.port)
-    members.some_flag("auth_required", value=source.clients.logins.authenticator.announced)
+    members.some_flag("auth_required", value=source.clients.logins.authenticator.required)
     members.some_flag("tls_required", value=facts.tls_required)
     members.some_flag("tls_verify", value=facts.tls_verify)
     said = source.clients.announcement

@@ -40,6 +40,7 @@ from refjs.stream.search import select
 from refjs.types.capability import Capability
 from refjs.types.config import ConsumerLimits, StreamConfig
 from refjs.types.plain import encode_config
+from refjs.types.records import StreamInfo, StreamState
 
 SUBJECTS_PAGE: Final = 100_000
 
@@ -234,10 +235,22 @@ class StreamApi:
         def on_leader_reply(known: dict[str, bytes]) -> None:
             offline = {name: reason for name, reason in self._streams.offline.items() if name in names}
             missing = [name for name in names if name not in known or name in offline]
-            items = [known[name] for name in names if name not in missing]
+            described = {name: self._describe_offline(name) for name in missing} | {
+                name: item for name, item in known.items() if name not in missing
+            }
+            items = [described[name] for name in names if described[name]]
             request.answer(answers.stream_list(items, page, missing, offline))
 
         gather(self._engine, self._streams, ITEM, names, on_leader_reply)
+
+    def _describe_offline(self, name: str) -> bytes:
+        """Return the list item of a stream whose servers are all down (CLU-RD-004), and otherwise empty bytes."""
+        view, known = self._engine.cluster_view, self._streams.assignments.get(name)
+        if view.is_standalone or known is None or not view.all_offline(known):
+            return b""
+        config, now = self._streams.configs[name], self._engine.now
+        info = StreamInfo(config, known.timestamp, StreamState(), now, cluster=view.describe(known))
+        return answers.stream_list_item(info, self._engine.profile)
 
     def info(self, request: ApiRequest) -> None:
         """Reply with a stream's configuration and state (STR-INF)."""

@@ -33,7 +33,7 @@ from refjs.jetstream.consumers.delivery_order import DeliveryOrder, ReplayPace
 from refjs.jetstream.consumers.inactivity import Inactivity
 from refjs.jetstream.consumers.pause import ConsumerPause
 from refjs.jetstream.consumers.pull_plan import without_payload
-from refjs.jetstream.consumers.pull_requests import PullRequests
+from refjs.jetstream.consumers.pull_requests import REPEATED, PullRequests, pull_subject
 from refjs.jetstream.consumers.push_delivery import PushDelivery
 from refjs.jetstream.consumers.reply_subjects import (
     ACK,
@@ -47,6 +47,7 @@ from refjs.jetstream.consumers.reply_subjects import (
     parse_position,
     sent_form,
 )
+from refjs.jetstream.streams.api_level import demands_too_much
 from refjs.replica.entries import ForConsumer, GroupEntry
 from refjs.replica.outcomes import GroupOutcome
 from refjs.replica.replica import Replica
@@ -59,6 +60,7 @@ from refjs.wire import headers
 
 _ACKNOWLEDGED: Final = (AckPolicy.EXPLICIT, AckPolicy.ALL)
 _PUSH_BASED: Final = headers.build(b"409 Consumer is push based", [])
+_API_LEVEL: Final = headers.build(b"412 Required Api Level", [])
 
 
 @final
@@ -218,9 +220,7 @@ class ConsumerHost(Worker):
 
     def _listen(self) -> None:
         stream, name, options, account = self.group.name, self.name, self.engine.options, self.account.name
-        self._subscriptions = [
-            Subscription(f"$JS.API.CONSUMER.MSG.NEXT.{stream}.{name}".encode(), sink=self._receive_request),
-        ]
+        self._subscriptions = [Subscription(pull_subject(stream, name), sink=self._receive_request)]
         if self.consumer.config.flow_control:
             for prefix in (old_form(FLOW, stream, name), new_form(FLOW, options, account, stream, name)):
                 self._subscriptions.append(Subscription(prefix + b"*", sink=self._receive_flow))
@@ -370,9 +370,21 @@ class ConsumerHost(Worker):
             self.engine.router.post(self.account, reply, b"", 0, b"")
 
     def _receive_request(self, message: Message) -> bool:
-        if message.reply:
+        if message.reply and message.header_size:
+            self._ask_with_headers(message)
+        elif message.reply:
             self._ask(message.reply, message.payload())
         return True
+
+    def _ask_with_headers(self, message: Message) -> None:
+        service = self.service
+        if isinstance(service, PullRequests) and demands_too_much(message.headers(), self.engine.profile):
+            self.engine.router.post(self.account, message.reply, b"", len(_API_LEVEL), _API_LEVEL)
+            return
+        self._ask(message.reply, message.payload())
+        # The client has already waited for a part of the heartbeat interval, under the previous leader.
+        if isinstance(service, PullRequests) and message.headers() == REPEATED and self._last_demand.idle_heartbeat:
+            service.send_heartbeat(message.reply)
 
     def _ask(self, reply: Subject, body: bytes) -> None:
         service = self.service

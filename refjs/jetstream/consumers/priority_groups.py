@@ -1,7 +1,7 @@
 """Priority groups on the leader: selecting the next pull request and tracking the pinned client (CON-PRI).
 
-The state of a consumer's priority groups is not replicated. After a leader change, the new leader pins a client again,
-and the previously pinned client receives status 423.
+The state of a consumer's priority groups is not replicated. A leader that steps down passes its pin on. After a leader
+has failed, the new leader pins a client again, and the previously pinned client receives status 423.
 """
 
 from __future__ import annotations

@@ -5,6 +5,7 @@ The module ``pull_plan`` decides which message each request receives.
 
 from __future__ import annotations
 
+import json
 from typing import Final, final
 
 from refjs.account.account import Account
@@ -15,7 +16,7 @@ from refjs.engine.engine import Engine
 from refjs.jetstream.consumers.advisories import Advisories
 from refjs.jetstream.consumers.delivery import Changes, Decision, DeliveryService, idle_heartbeat
 from refjs.jetstream.consumers.delivery_order import DeliveryOrder
-from refjs.jetstream.consumers.priority_groups import priority_options_of
+from refjs.jetstream.consumers.priority_groups import Pin, priority_options_of
 from refjs.jetstream.consumers.pull_plan import Waiting, plan, status
 from refjs.jetstream.consumers.reply_subjects import ACK, sent_form
 from refjs.types.config import ConsumerConfig, PriorityPolicy
@@ -25,7 +26,52 @@ from refjs.types.time_text import format_duration
 from refjs.types.units import SECOND, Nanos, Subject
 from refjs.wire import headers
 
+NEXT: Final = b"$JS.API.CONSUMER.MSG.NEXT."
+REPEATED: Final = headers.build(b"", [(b"Refjs-Repeated", b"1")])
+"""The header block of a pull request that a server repeats after a leader change (``cluster.pull_recovery``)."""
 _PRIORITY_MAX: Final = 9
+
+
+def pull_subject(stream: str, consumer: str) -> Subject:
+    """Return the subject on which a consumer receives pull requests."""
+    return NEXT + f"{stream}.{consumer}".encode()
+
+
+def make_request(reply: Subject, demand: PullDemand, now: Nanos, *, ranked: bool) -> PullRequest:
+    """Return the waiting request for a valid pull request that arrives at ``now``."""
+    return PullRequest(
+        reply,
+        demand.batch,
+        # A pull request with a negative ``expires`` value expires immediately.
+        expires=max(now + demand.expires, 1) if demand.expires else 0,
+        no_wait=demand.no_wait,
+        bytes_left=demand.max_bytes or UNBOUNDED,
+        heartbeat=max(demand.idle_heartbeat, SHORTEST_WAIT_NS) if demand.idle_heartbeat > 0 else 0,
+        now=now,
+        priority_options=priority_options_of(demand),
+        ranked=ranked,
+    )
+
+
+def encode_remainder(request: PullRequest, now: Nanos) -> bytes:
+    """Return the body of a pull request for what ``request`` is still waiting for."""
+    options = request.priority_options
+    expires = (request.expires - now or -1) if request.expires else 0
+    fields: dict[str, object] = {
+        "expires": expires,
+        "max_bytes": max(request.bytes_left, 0),
+        "no_wait": request.no_wait,
+        # A heartbeat may take at most half of the time, and a client tolerates two intervals of silence.
+        "idle_heartbeat": request.heartbeat if 2 * request.heartbeat <= expires else 0,
+        "group": options.group,
+        "min_pending": options.min_pending,
+        "min_ack_pending": options.min_ack_pending,
+        "id": options.pin,
+        "priority": options.priority if options.group else 0,
+    }
+    given = {name: value for name, value in fields.items() if value}
+    # A bare number is the only form that a consumer with priority groups accepts without a group.
+    return json.dumps({"batch": request.batch, **given}).encode() if given else b"%d" % request.batch
 
 
 def refusal_of(demand: PullDemand, config: ConsumerConfig) -> bytes:
@@ -74,7 +120,7 @@ class PullRequests(DeliveryService):
         self._waiting = Waiting(consumer, account.has_interest, engine.rng)
         self.renew_reply_subjects(stream)
         self._queue = self._waiting.queue
-        self._pin = self._waiting.pin
+        self.pin = self._waiting.pin
         self._last_move: Nanos = 0
         """The last time that a pull request was queued or received a message."""
 
@@ -109,20 +155,8 @@ class PullRequests(DeliveryService):
                 self._post(reply, headers.build(b"409 Exceeded MaxWaiting", []))
             return False
         now = self._last_move = self._engine.now
-        self._queue.add(
-            PullRequest(
-                reply,
-                demand.batch,
-                # A pull request with a negative ``expires`` value expires immediately.
-                expires=max(now + demand.expires, 1) if demand.expires else 0,
-                no_wait=demand.no_wait,
-                bytes_left=demand.max_bytes or UNBOUNDED,
-                heartbeat=max(demand.idle_heartbeat, SHORTEST_WAIT_NS) if demand.idle_heartbeat > 0 else 0,
-                now=now,
-                priority_options=priority_options_of(demand),
-                ranked=self._consumer.config.priority_policy is PriorityPolicy.PRIORITIZED,
-            )
-        )
+        is_ranked = self._consumer.config.priority_policy is PriorityPolicy.PRIORITIZED
+        self._queue.add(make_request(reply, demand, now, ranked=is_ranked))
         self._changes.request_joined = True
         return demand.expires != 0 or not demand.no_wait
 
@@ -144,8 +178,8 @@ class PullRequests(DeliveryService):
 
     def decide(self, order: DeliveryOrder) -> Decision:
         due = self._end_expired()
-        if self._pin.name and self._pin.until <= self._engine.now:
-            self._release(self._pin.group, "timeout")
+        if self.pin.name and self.pin.until <= self._engine.now:
+            self._release(self.pin.group, "timeout")
             self._changes.pin_over = True
         self._waiting.follow_policy()
         decision = plan(order, self._waiting, self._changes)
@@ -174,7 +208,7 @@ class PullRequests(DeliveryService):
         for request in due:
             if request.waiting:
                 self._queue.beat(request, self._engine.now)
-                self._post(request.reply, idle_heartbeat(self._consumer, self.scanned))
+                self.send_heartbeat(request.reply)
 
     def sent(self, message: StoredMessage, target: Subject) -> None:
         self._queue.heard(target, self._engine.now)
@@ -186,7 +220,7 @@ class PullRequests(DeliveryService):
 
     def next_deadline(self) -> Nanos | None:
         waiting = self._queue.next_deadline()
-        pinned = self._pin.until if self._pin.name else None
+        pinned = self.pin.until if self.pin.name else None
         return min(waiting, pinned) if waiting is not None and pinned is not None else waiting or pinned
 
     def is_idle(self) -> bool:
@@ -215,6 +249,21 @@ class PullRequests(DeliveryService):
         self._waiting.drop_abandoned()
         self._changes.anything = True
         return len(self._queue)
+
+    def take_all(self) -> list[PullRequest]:
+        """Remove and return the waiting requests, which a handover sends to the next leader."""
+        self._waiting.drop_abandoned()
+        return self._queue.clear()
+
+    def adopt_pin(self, pin: Pin) -> None:
+        """Keep the client pinned that the previous leader had pinned, unless this leader has pinned another one."""
+        if not self.pin.name:
+            self.pin.name, self.pin.group, self.pin.since, self.pin.until = pin.name, pin.group, pin.since, pin.until
+            self._waiting.groups = None  # The next use orders the requests for the new pin.
+
+    def send_heartbeat(self, reply: Subject) -> None:
+        """Send an idle heartbeat that is not due yet."""
+        self._post(reply, idle_heartbeat(self._consumer, self.scanned))
 
     def notify_shutdown(self) -> None:
         last = {request.reply: request for request in self._queue.clear()}

@@ -1,8 +1,8 @@
 """Fast ingest batches, which carry their control data in the reply subject and need few acks (STR-FST, ADR-50).
 
 The stream stores each message of a fast batch on arrival, but sends only one ack per window of messages. The number of
-messages between two acks grows as a fast batch progresses. Only the stream leader tracks the state of a batch. After a
-leader change, the batch state is lost and the publisher must start a new batch.
+messages between two acks grows as a fast batch progresses. Only the stream leader tracks the state of a batch. A leader
+that steps down passes that state on. After a leader has failed, the publisher must start a new batch.
 """
 
 from __future__ import annotations
@@ -19,13 +19,11 @@ from refjs.errors.table import ApiError
 from refjs.jetstream.consumers.acks import Answer
 from refjs.jetstream.streams.api_level import demands_too_much, without_level
 from refjs.replica.outcomes import GroupOutcome
+from refjs.storage.codec import CorruptData, Reader, Writer
 from refjs.stream.entries import Duplicate, Publish, Refused, Skipped, Stored
 from refjs.types.config import StreamConfig
 from refjs.types.digits import read_u64
 from refjs.types.units import SECOND, Nanos, Seq, Subject
-
-SUFFIX: Final = b".$FI"
-"""The suffix of the reply subject that identifies a fast batch message (STR-FST-001)."""
 
 _START: Final = 0
 _APPEND: Final = 1
@@ -137,9 +135,31 @@ class FastBatches:
         self._open = {}
         self._engine.timers.set(self._timer, None)
 
-    def receive(self, config: StreamConfig, message: Publish, reply: Subject) -> None:
-        """Handle a message whose reply subject identifies it as part of a fast batch."""
-        step = read_step(reply)
+    def write_open(self, writer: Writer) -> None:
+        """Encode the open batches for the next leader. All their messages must have been applied."""
+        writer.u64(len(self._open))
+        for batch in self._open.values():
+            writer.blob(batch.batch_id)
+            writer.flag(batch.fails)
+            for number in (batch.flow, batch.window, batch.seq, batch.acked, batch.stored, batch.passed):
+                writer.u64(number)
+
+    def adopt_open(self, reader: Reader) -> None:
+        """Continue the batches that the previous leader has encoded with ``write_open``."""
+        for _ in range(reader.count()):
+            batch_id, fails = reader.blob(), reader.flag()
+            batch = _Batch(_Step(batch_id, reader.u64(), 1, _START, fails=fails), alone=False)
+            batch.window, batch.seq, batch.acked, batch.stored, batch.passed = [reader.u64() for _ in range(5)]
+            if not 0 < batch.window <= batch.flow:
+                raise CorruptData("a fast batch has an invalid window")
+            if batch_id not in self._open:
+                self._open[batch_id] = batch
+                self._engine.fast_batches_open += 1
+                self._touch(batch)
+
+    def receive(self, config: StreamConfig, message: Publish, reply: Subject, original_reply: Subject) -> None:
+        """Handle a message of a fast batch. ``original_reply`` differs from ``reply`` after a service import."""
+        step = read_step(original_reply)
         error = self._check(config, message, step)
         if error is not None or step is None:
             if not config.no_ack:

@@ -50,6 +50,8 @@ _SILENCE_MAX: Final[Nanos] = 10 * SECOND
 _ANSWER_MAX: Final[Nanos] = 5 * SECOND
 _RETRY_FIRST: Final[Nanos] = 1 * SECOND
 _RETRY_MAX: Final[Nanos] = 60 * SECOND
+_STALLS_MAX: Final = 3
+"""The number of heartbeats that report a missing flow control reply before the stream info shows an error."""
 _TOKEN: Final = 8
 _UNKNOWN: Final = 1 << 62
 _LEVELS: Final = (b"5", b"4", b"")
@@ -137,6 +139,7 @@ class SourceReader(Worker):
         """
         self._flow: Subject = b""
         """The flow control subject to reply to after all proposed messages have been stored."""
+        self._stalls = 0
 
     # -- lifecycle ----------------------------------------------------------------------------------------------
 
@@ -161,8 +164,8 @@ class SourceReader(Worker):
         active = -1 if self._heard is None else self._engine.now - self._heard
         reports_origin = position is not None and self.key != MIRROR and self._engine.profile.sources_report_origin
         seq = position.seq if reports_origin and position is not None else 0
-        error = "" if self._error is None else self._error.to_json()
-        return SourceInfo(self.source, self._lag, active, seq, error)
+        error = self._error or (table.SOURCE_CONSUMER_FLOW_CONTROL_STALLED if self._stalls >= _STALLS_MAX else None)
+        return SourceInfo(self.source, self._lag, active, seq, "" if error is None else error.to_json())
 
     def lag(self) -> int:
         """Return the known number of messages in the origin stream that have not been copied yet."""
@@ -173,7 +176,7 @@ class SourceReader(Worker):
             self._account.unsubscribe(subscription)
         self._subscriptions = []
         self._early = []
-        self._flow = b""
+        self._flow, self._stalls = b"", 0
         if self._unheard:
             self._engine.stop_listening(self._unheard, self)
             self._unheard = b""
@@ -348,7 +351,7 @@ class SourceReader(Worker):
         elif delivered.consumer_seq != self._delivery + 1:
             self._again()
         else:
-            self._delivery = delivered.consumer_seq
+            self._delivery, self._stalls = delivered.consumer_seq, 0
             self._lag = delivered.pending
             if delivered.seq > self._seq:
                 self._copy(message, delivered.seq, delivered.ts)
@@ -411,6 +414,11 @@ class SourceReader(Worker):
             self._again()
             return
         flow = reply or headers.get(block, b"Nats-Consumer-Stalled") or b""
+        if not reply:  # A reply that waits for messages to be stored has not been lost.
+            self._stalls = self._stalls + 1 if flow and not self._in_flight else 0
+        if self._stalls == _STALLS_MAX:
+            text = f"JetStream stream {self._label()}: flow control replies do not reach {self.source.name}"
+            self._engine.log(Level.WARN, f"{text}; check that the account imports $JS.FC.>")
         if flow:
             self._flow = flow
             self._confirm_soon()

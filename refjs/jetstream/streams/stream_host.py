@@ -12,6 +12,7 @@ from refjs.api_json import answers
 from refjs.consumer.consumer import Applied, Consumer
 from refjs.engine.engine import Engine
 from refjs.engine.observer import apply_observed
+from refjs.engine.request_info import FAST_BATCH, original_reply
 from refjs.engine.router import Router
 from refjs.engine.timers import Timer
 from refjs.errors.table import ApiError
@@ -19,7 +20,7 @@ from refjs.jetstream.account_quota import AccountQuota
 from refjs.jetstream.consumers.acks import Answer
 from refjs.jetstream.consumers.advisories import Advisories
 from refjs.jetstream.consumers.consumer_host import ConsumerHost, PendingChanges
-from refjs.jetstream.streams import atomic_batches, fast_batches
+from refjs.jetstream.streams import atomic_batches
 from refjs.jetstream.streams.admission import as_stored, quota_error, size_error
 from refjs.jetstream.streams.atomic_batches import AtomicBatches
 from refjs.jetstream.streams.batch_entries import make_batch_entry, propose_fast
@@ -125,7 +126,7 @@ class StreamHost(SweptStream):
         self._answers: dict[int, Answer] = {}
         self.pending_changes = PendingChanges()
         self._batches = AtomicBatches(engine, config.name, self.advisories, self._commit_batch, self._acks.post)
-        self._fast_batches = FastBatches(
+        self.fast_batches = FastBatches(
             engine, config.name, self._propose_fast, self._acks.post, self._acks.acknowledge_batch
         )
         self._sources = Sources(engine, account, self)
@@ -221,7 +222,7 @@ class StreamHost(SweptStream):
         self._answers.clear()
         self.pending_changes.clear()
         self._batches.close()
-        self._fast_batches.close()
+        self.fast_batches.close()
         self._sources.stop()
         self._scheduler.stop_serving()
         self.engine.timers.set(self._counting, None)  # ``drain`` restarts the background count of ``num_pending``.
@@ -295,7 +296,7 @@ class StreamHost(SweptStream):
             or is_due
             or len(message.body) > _PLAIN_MAX
             or router.trace is not None
-            or reply.endswith(fast_batches.SUFFIX)
+            or reply.endswith(FAST_BATCH)
         )
         if not is_plain:
             if router.deferred is not None:
@@ -328,6 +329,7 @@ class StreamHost(SweptStream):
         """Store a message that needs individual handling, checking the storage limits first if ``is_due`` is true."""
         block = published.headers()
         needs_care = len(block) > 0 and (only_id(block) is None or self.engine.router.trace is not None)
+        control = original_reply(published) if needs_care else published.reply
         if needs_care:
             kept = as_stored(self._scheduler.with_known_zone(block), is_traced=self.engine.router.trace is not None)
             published = published if kept == block else published.with_headers(kept)
@@ -344,8 +346,8 @@ class StreamHost(SweptStream):
         if refused is not None:
             if reply and not config.no_ack:
                 self._acks.refuse(reply, refused)
-        elif reply.endswith(fast_batches.SUFFIX) and self.engine.profile.fast_batches:
-            self._fast_batches.receive(config, message, reply)
+        elif control.endswith(FAST_BATCH) and self.engine.profile.fast_batches:
+            self.fast_batches.receive(config, message, reply, control)
         elif needs_care and headers.get(published.headers(), atomic_batches.ID) and self.engine.profile.atomic_batches:
             self._batches.receive(config, message, b"" if config.no_ack else reply)
         else:
@@ -668,7 +670,7 @@ class StreamHost(SweptStream):
             if not self._listening_to.allow_atomic:
                 self._batches.close()
             if not self._listening_to.allow_batched:
-                self._fast_batches.close()
+                self.fast_batches.close()
         self._set_timer()
 
     def _publish_terminated(self, entry: GroupEntry, outcome: GroupOutcome) -> None:

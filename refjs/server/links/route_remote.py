@@ -38,6 +38,9 @@ class RouteKeeper(RouteCluster, Protocol):
     def linked(self, server_id: str) -> bool:
         """Return whether a route to the given server already exists."""
 
+    def is_alone(self) -> bool:
+        """Return whether this server has no route at all."""
+
     def reached(self) -> None:
         """Update the cluster state after a route handshake has identified the server at a route address."""
 
@@ -90,13 +93,13 @@ class RouteRemote:
     async def _run(self) -> None:
         """Connect to the route address whenever this server has no route to the peer at that address.
 
-        Reconnecting stops if the address turns out to be this server's own, or if the retry limit is reached.
+        An address that has led back to this server is tried again while the server has no route, because it may be
+        a load balancer. Reconnecting stops if the retry limit is reached.
         """
         while not self.given_up:
-            if self.theirs is None or not self._keeper.linked(self.theirs.server_id):
+            peer = "" if self.theirs is None else self.theirs.server_id
+            if self._keeper.is_alone() if peer == self._keeper.hello().server_id else not self._keeper.linked(peer):
                 await self._attempt()
-            if self.theirs is not None and self.theirs.server_id == self._keeper.hello().server_id:
-                return
             wait = _APART << min(self._attempts, 5) if self.config.connect_backoff else _APART
             seconds = min(wait, _APART_MAX) / SECOND
             await asyncio.sleep(seconds * (1 + _JITTER * random.random()))  # noqa: S311 - jitter only

@@ -245,8 +245,8 @@ class Routes:
                 route.send_to_peers(outgoing)
         return here
 
-    def retire(self) -> None:
-        """Stop advertising this server to clients, and stop creating routes. Existing routes stay open."""
+    def retire(self) -> Endpoints:
+        """Stop advertising this server and creating routes, and return the remaining URLs. Routes stay open."""
         self._hello = replace(self._hello, connect_urls=(), ws_connect_urls=(), leafnode_urls=())
         for remote in self._remotes.values():
             remote.stop()
@@ -254,6 +254,8 @@ class Routes:
             self._server.close()
         for route in self._links.values():
             route.send(frames.hello_update(self._hello))
+        self._announced = self._endpoints()
+        return self._announced
 
     def views(self) -> list[RouteView]:
         """Return the monitoring data for the active routes."""
@@ -316,6 +318,10 @@ class Routes:
     def linked(self, server_id: str) -> bool:
         """Return whether a route to the given server already exists."""
         return any(route.theirs is not None and route.theirs.server_id == server_id for route in self._links.values())
+
+    def is_alone(self) -> bool:
+        """Return whether this server has no route at all."""
+        return not self._links
 
     def reached(self) -> None:
         """Update the cluster state after a route handshake has identified the server at a route address."""
@@ -480,17 +486,21 @@ class Routes:
             routes=tuple(sorted(each.route for each in theirs if each.route)),
         )
         self._send_hello_update(hello)
-        before = self._announced
-        said = Endpoints(
+        said = self._endpoints()
+        if said != self._announced:
+            self._announced = said
+            self.announce(said)
+        self.attempted()
+
+    def _endpoints(self) -> Endpoints:
+        hello, before = self._hello, self._announced
+        theirs = [route.theirs for route in self._links.values() if route.theirs is not None]
+        return Endpoints(
             hello.cluster,
             self._elsewhere(hello.connect_urls, [each.connect_urls for each in theirs], before.clients),
             self._elsewhere(hello.ws_connect_urls, [each.ws_connect_urls for each in theirs], before.websockets),
             tuple(dict.fromkeys([url for each in (hello, *theirs) for url in each.leafnode_urls])),
         )
-        if said != before:
-            self._announced = said
-            self.announce(said)
-        self.attempted()
 
     def _elsewhere(
         self, ours: tuple[str, ...], theirs: list[tuple[str, ...]], before: tuple[str, ...]

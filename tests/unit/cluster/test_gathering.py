@@ -37,7 +37,8 @@ def test_a_list_shows_streams_wherever_they_are_kept(net: ClusterNet, clients: l
     assert len(answer["streams"]) == 2
     net.run(5 * SECOND)
     known = client.api("STREAM.LIST", timeout=SECOND // 10)
-    assert (known["missing"], len(known["streams"])) == (answer["missing"], 2)
+    assert (known["missing"], len(known["streams"])) == (answer["missing"], 3)
+    assert [each["config"] for each in known["streams"] if "leader" not in each["cluster"]] == [lost["config"]]
     assert client.api("STREAM.NAMES")["streams"] == ["S0", "S1", "S2"]
 
 

@@ -26,14 +26,14 @@ def constant_name(nats_name: str) -> str:
 
 
 def test_every_row_of_the_catalogue_is_in_the_table() -> None:
-    """The constants of the table are exactly the 226 rows of the catalogue."""
+    """The constants of the table are exactly the 227 rows of the catalogue."""
     ours = {name: value for name, value in vars(table).items() if isinstance(value, ApiError)}
     rows = list(ROW.finditer(CATALOGUE.read_text(encoding="utf-8")))
     theirs = {
         constant_name(row["name"]): ApiError(int(row["status"]), int(row["code"]), row["text"].replace(r"\\", "\\"))
         for row in rows
     }
-    assert len(rows) == len(theirs) == 226
+    assert len(rows) == len(theirs) == 227
     assert ours == theirs
 
 

@@ -1,0 +1,240 @@
+"""Repeating pull requests for a consumer's next leader, so that clients do not notice a leader change (CLU-CON-002).
+
+A leader that steps down repeats its own waiting requests. A leader that fails cannot, so every server follows the
+requests that it routes for its own clients. It counts the messages and statuses that it passes on to each inbox, and
+therefore knows what the client is still waiting for. If the route to the leader closes, it requests that remainder.
+
+When in doubt, a server assumes that the client waits for less. A client recovers from a request that was not repeated,
+whereas a message that nobody waits for is not delivered again until ``ack_wait`` has passed.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from typing import Final, final
+
+from refjs.account.account import Account
+from refjs.api_json.delivery_requests import decode_pull_request
+from refjs.broker.broker import Broker
+from refjs.cluster.roster import Roster
+from refjs.consumer.request_queue import PullRequest
+from refjs.engine.router import RouteTo
+from refjs.jetstream.consumers.pull_requests import NEXT, REPEATED, encode_remainder, make_request
+from refjs.types.capability import Capability
+from refjs.types.digits import read_u64
+from refjs.types.message import Message
+from refjs.types.units import MILLISECOND, SECOND, Nanos, ServerId, Subject
+from refjs.wire import headers
+
+ELECTION_WAIT: Final[Nanos] = 2 * SECOND
+"""How long a request waits for the next leader before the client gets the status ``409 Leadership Change``."""
+_STATUS_WAIT: Final[Nanos] = 30 * SECOND
+"""How long an expired request is followed if its final status does not arrive."""
+_REQUESTS_MAX: Final = 1_024
+"""The number of requests that are followed for one inbox."""
+
+_DEPOSED: Final = headers.build(b"409 Leadership Change", [])
+_NOT_FINAL: Final = (b"NATS/1.0 100", b"NATS/1.0 409 Batch Completed")
+"""The statuses that end no request. The second one follows the last message of a request."""
+
+
+@final
+class _Inbox:
+    """The open pull requests with one reply subject, oldest first. Each has the server that it waits on."""
+
+    __slots__ = ("account", "reply", "requests", "stream", "subject")
+
+    def __init__(self, account: Account, subject: Subject, reply: Subject) -> None:
+        self.account = account
+        self.subject = subject
+        self.reply = reply
+        self.stream = (account.name, subject[len(NEXT) :].partition(b".")[0])
+        self.requests: deque[tuple[PullRequest, str]] = deque()
+
+    def deduct(self, messages: int, size: int) -> None:
+        """Count messages and bytes against the oldest requests.
+
+        A delivery does not say which request it serves. Clients that share an inbox add up their requests too.
+        """
+        while self.requests and (messages or size):
+            request = self.requests[0][0]
+            taken = min(messages, request.batch)
+            request.batch, messages = request.batch - taken, messages - taken
+            taken = min(size, request.bytes_left) if request.bytes_left >= 0 else 0
+            request.bytes_left, size = request.bytes_left - taken, size - taken if taken else 0
+            if request.batch and request.bytes_left:
+                return
+            self.requests.popleft()
+
+    def end_request(self, block: bytes) -> None:
+        """Remove the request that the status in the header block ``block`` has ended."""
+        messages = read_u64(headers.get(block, b"Nats-Pending-Messages") or b"") or 0
+        size = read_u64(headers.get(block, b"Nats-Pending-Bytes") or b"") or 0
+        if size or messages:
+            self.deduct(0 if size else messages, size)
+        elif block == _DEPOSED:
+            self.requests.popleft()
+        else:  # A leader refuses a request as soon as it arrives.
+            self.requests.pop()
+
+
+@final
+class _Orphan:
+    """A pull request that waits for the next leader until the time ``until``."""
+
+    __slots__ = ("account", "request", "subject", "until")
+
+    def __init__(self, account: Account, subject: Subject, request: PullRequest, until: Nanos) -> None:
+        self.account = account
+        self.subject = subject
+        self.request = request
+        self.until = until
+
+
+@final
+class PullRecovery:
+    """The pull requests that this server may have to repeat."""
+
+    def __init__(self, broker: Broker, roster: Roster) -> None:
+        self._broker = broker
+        self._roster = roster
+        self.inboxes: dict[Subject, _Inbox] = {}
+        self._by_stream: dict[tuple[str, bytes], dict[Subject, _Inbox]] = {}
+        self.orphans: list[_Orphan] = []
+        self.retry_at: Nanos = 0
+        """When to look for the orphans' leaders again. The interval grows, because a long wait has many turns."""
+        self._orphaned_at: Nanos = 0
+        self._last_body = b""
+        self._last_demand = decode_pull_request(b"")
+
+    # -- following requests ---------------------------------------------------------------------------------------
+
+    def note_request(self, routed: RouteTo, now: Nanos) -> None:
+        """Follow a pull request that this server routes, if it reaches one leader and its replies come back here."""
+        message, account = routed.message, self._broker.accounts.get(routed.account)
+        if account is None or not message.reply or _leaders(account, message.target) != [routed.peer]:
+            return
+        inbox = self.inboxes.get(message.reply)
+        if inbox is not None and (inbox.account is not account or inbox.subject != message.target):
+            self._forget(inbox)  # The deliveries of two consumers cannot be told apart.
+            return
+        if message.payload() != self._last_body:
+            self._last_body, self._last_demand = message.payload(), decode_pull_request(message.payload())
+        if self._last_demand.error or not _receives_here(account, message.reply):
+            return
+        if inbox is None:
+            inbox = self.inboxes[message.reply] = _Inbox(account, message.target, message.reply)
+            self._by_stream.setdefault(inbox.stream, {})[inbox.reply] = inbox
+        request = make_request(message.reply, self._last_demand, now, ranked=False)
+        request.batch = max(request.batch, 1)
+        inbox.requests.append((request, routed.peer))
+        if len(inbox.requests) > _REQUESTS_MAX:
+            inbox.requests.popleft()
+
+    def note_reply(self, routed: RouteTo) -> None:
+        """Count a message from another server, if it is a delivery or a status for a followed request."""
+        message = routed.message
+        inbox = self.inboxes.get(message.target)
+        if inbox is None or inbox.account.name != routed.account:
+            return
+        if message.reply:
+            inbox.deduct(1, len(message.subject) + len(message.reply) + len(message.body))
+        elif not message.body.startswith(_NOT_FINAL):
+            inbox.end_request(message.headers())
+        if not inbox.requests:
+            self._forget(inbox)
+
+    def note_leader(self, account: str, stream: bytes, leader: str) -> None:
+        """Record that a handover has moved the waiting requests of a stream's consumers to ``leader``."""
+        for inbox in list(self._by_stream.get((account, stream), {}).values()):
+            inbox.requests = deque([(request, leader) for request, _ in inbox.requests])
+            if leader == self._roster.me:
+                self._forget(inbox)
+
+    def look_after(self, now: Nanos) -> None:
+        """Stop following the requests that have been abandoned, or that expired long ago."""
+        for inbox in list(self.inboxes.values()):
+            requests = inbox.requests
+            while requests and 0 < requests[0][0].expires < now - _STATUS_WAIT:
+                requests.popleft()
+            if not requests or not _receives_here(inbox.account, inbox.reply):
+                self._forget(inbox)
+
+    def _forget(self, inbox: _Inbox) -> None:
+        del self.inboxes[inbox.reply]
+        of_stream = self._by_stream[inbox.stream]
+        del of_stream[inbox.reply]
+        if not of_stream:
+            del self._by_stream[inbox.stream]
+
+    # -- repeating requests ---------------------------------------------------------------------------------------
+
+    def lose(self, server: ServerId, now: Nanos) -> None:
+        """Take back the requests that waited on an unreachable server, and drop those that it takes back itself."""
+        for inbox in list(self.inboxes.values()):
+            for request, leader in inbox.requests:
+                if leader == server:
+                    self.repeat(inbox.account, inbox.subject, request, now)
+            inbox.requests = deque([each for each in inbox.requests if each[1] != server])
+            if not inbox.requests:
+                self._forget(inbox)
+        jetstream = self._broker.jetstream
+        if jetstream is not None and self._roster.understands(server, Capability.SESSIONS):
+            for streams in jetstream.streams.values():
+                for host in streams.hosts.values():
+                    for consumer in host.consumers.values():
+                        consumer.service.waiting()  # This drops the requests whose inbox has no subscriber.
+
+    def repeat(self, account: Account, subject: Subject, request: PullRequest, now: Nanos) -> None:
+        """Queue the remainder of ``request`` until its consumer has a leader."""
+        self.orphans.append(_Orphan(account, subject, request, now + ELECTION_WAIT))
+        self.retry_at = self._orphaned_at = now
+
+    def send_orphans(self, now: Nanos, is_paused: Callable[[str, Subject], bool]) -> bool:
+        """Repeat the queued requests that have a leader, and end those that have waited too long.
+
+        Return whether any message was posted.
+        """
+        waiting, self.orphans = self.orphans, []
+        self.retry_at = now + max(MILLISECOND, (now - self._orphaned_at) // 4)
+        for orphan in waiting:
+            account, reply = orphan.account, orphan.request.reply
+            leaders = _leaders(account, orphan.subject)
+            if is_paused(account.name, orphan.subject):
+                orphan.until = max(orphan.until, self.retry_at + ELECTION_WAIT // 2)
+                self.orphans.append(orphan)
+            elif len(leaders) == 1 and (not leaders[0] or self._roster.understands(leaders[0], Capability.SESSIONS)):
+                message = Message(
+                    orphan.subject, reply, len(REPEATED), REPEATED + encode_remainder(orphan.request, now)
+                )
+                self._broker.engine.router.post_message(account, message)
+            elif leaders or now >= orphan.until:
+                self._end(orphan)
+            else:
+                self.orphans.append(orphan)
+        return len(self.orphans) < len(waiting)
+
+    def end_orphans(self) -> None:
+        """Tell the clients of all queued requests to pull again, because this server is about to stop."""
+        for orphan in self.orphans:
+            self._end(orphan)
+        self.orphans = []
+
+    def _end(self, orphan: _Orphan) -> None:
+        self._broker.engine.router.post(orphan.account, orphan.request.reply, b"", len(_DEPOSED), _DEPOSED)
+
+
+def _leaders(account: Account, subject: Subject) -> list[str]:
+    """Return the servers that serve the pull requests on ``subject``. An empty name stands for this server."""
+    members = account.route(subject).plain
+    return [each.peer for each in members if each.subject == subject and (each.peer or each.sink is not None)]
+
+
+def _receives_here(account: Account, inbox: Subject) -> bool:
+    """Return whether the messages for ``inbox`` pass through this server. Every server has its own link to a hub."""
+    route = account.route(inbox)
+    if any(not each.peer and (each.link is None or not each.link.to_hub) for each in route.plain):
+        return True
+    others = route.cross_account
+    return others is not None and any(each.answers and each.is_open(inbox) for each in others.service_routes)

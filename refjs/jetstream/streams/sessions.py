@@ -1,0 +1,49 @@
+"""The client state that only a stream's leader has, and that a handover passes to the next leader (CLU-CON-002).
+
+Pinned clients and open fast batches are encoded for the successor. Waiting pull requests are sent to it again.
+"""
+
+from __future__ import annotations
+
+from refjs.consumer.request_queue import PullRequest
+from refjs.jetstream.consumers.priority_groups import Pin
+from refjs.jetstream.consumers.pull_requests import PullRequests, pull_subject
+from refjs.jetstream.streams.stream_host import StreamHost
+from refjs.storage.codec import Reader, Writer
+from refjs.types.units import Subject
+
+
+def take_pull_requests(host: StreamHost) -> list[tuple[Subject, PullRequest]]:
+    """Remove the waiting pull requests of all consumers, and return each with the subject that it was sent to."""
+    services = _pull_services(host).items()
+    return [(pull_subject(host.name, name), request) for name, service in services for request in service.take_all()]
+
+
+def write_sessions(host: StreamHost, writer: Writer) -> None:
+    """Encode the pinned clients and the open fast batches of a stream that has applied all its entries."""
+    pins = {name: service.pin for name, service in _pull_services(host).items() if service.pin.name}
+    writer.u64(len(pins))
+    for name, pin in pins.items():
+        writer.text(name)
+        writer.text(pin.name)
+        writer.text(pin.group)
+        writer.i64(pin.since)
+        writer.i64(pin.until - host.engine.now)  # The successor's clock may differ.
+    host.fast_batches.write_open(writer)
+
+
+def adopt_sessions(host: StreamHost, reader: Reader) -> None:
+    """Continue the sessions that ``write_sessions`` has encoded. Raise ``CorruptData`` if they are invalid."""
+    services = _pull_services(host)
+    for _ in range(reader.count()):
+        name, pin = reader.text(), Pin()
+        pin.name, pin.group, pin.since = reader.text(), reader.text(), reader.i64()
+        pin.until = host.engine.now + reader.i64()
+        if name in services:
+            services[name].adopt_pin(pin)
+            host.consumers[name].wake()
+    host.fast_batches.adopt_open(reader)
+
+
+def _pull_services(host: StreamHost) -> dict[str, PullRequests]:
+    return {name: each.service for name, each in host.consumers.items() if isinstance(each.service, PullRequests)}
