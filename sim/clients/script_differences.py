@@ -90,7 +90,7 @@ def unsteady_from(trace: Trace, expected: Observations, *, restarts: bool, has_e
     return min((each.at - late for each in differences if each is not None), default=ANY_TIME)
 
 
-def expiry_shifted_from(baseline: Trace, faulted: Trace) -> int:
+def expiry_shifted_from(baseline: Trace, faulted: Trace, tolerance: int) -> int:
     """Return the time from which the faults may change responses by restarting the timer that expires messages.
 
     A running server removes expired messages at intervals, but a new process or leader removes them at once. Return
@@ -104,5 +104,5 @@ def expiry_shifted_from(baseline: Trace, faulted: Trace) -> int:
     ]
     versions = (configured(each, {"storage": "file"}) for each in (baseline, replace(faulted, steps=steps)))
     running, restarted = (anywhere(try_here(each), restarts=True) for each in versions)
-    found = first_difference(baseline, running, restarted, TOLERANCE)
+    found = first_difference(baseline, running, restarted, tolerance)
     return ANY_TIME if found is None else found.at - TOLERANCE

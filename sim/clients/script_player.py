@@ -21,7 +21,7 @@ from refjs.conform.hunting.scripts import Need, need_of
 from refjs.conform.link import TargetError
 from refjs.conform.traces.compare import ANY_TIME, Observations, compare, observe
 from refjs.conform.traces.play import play
-from refjs.conform.traces.run import PREFIX, record_here, try_here
+from refjs.conform.traces.run import PREFIX, TOLERANCE, record_here, try_here
 from refjs.conform.traces.setup import bounds_of, security_of
 from refjs.conform.traces.trace import Restart, Step, Trace, configures, has_restarts
 from refjs.types.rng import Rng
@@ -207,7 +207,7 @@ class ScriptPlayer:
         restarts = bool(pair.restarts) or has_restarts(baseline)
         until = unsteady_from(baseline, expected, restarts=restarts, has_exact_clocks=self._operator.has_exact_clocks)
         if pair.restarts and not (script.is_recorded and self._is_standalone):
-            until = min(until, expiry_shifted_from(baseline, pair.faulted))
+            until = min(until, expiry_shifted_from(baseline, pair.faulted, min(self._tolerance, TOLERANCE)))
         if known is None and found.mismatch.lane.startswith("direct") and has_a_mirror(baseline):
             until = found.at
         if until <= found.at:
@@ -245,10 +245,10 @@ class ScriptPlayer:
         return Trace(steps=steps, end=trace.end + _RECOVERY_MS * isinstance(steps[-1], Restart))
 
     def _interrupted(self, trace: Trace, numbers: Sequence[int]) -> _Pair:
-        quiet, rng = safe_restart_points(trace, try_here(trace)), Rng(self._app.world.now)
+        steps_down = self._action.ending is Ending.STEP_DOWN
+        quiet, rng = safe_restart_points(trace, try_here(trace), is_handover=steps_down), Rng(self._app.world.now)
         positions = [quiet.pop(rng.below(len(quiet))) for _ in range(min(self._action.restarts, len(quiet)))]
         positions += [position for position in quiet if numbers[position] in self._action.restart_before]
-        steps_down = self._action.ending is Ending.STEP_DOWN
         fails_over = self._action.ending is Ending.KILL_LEADER and self._action.replicas >= _SURVIVING
         takes = _TRANSFER_MS if steps_down else _FAILOVER_MS if fails_over else self._recovery_ms
 

@@ -64,9 +64,12 @@ _OVER: Final = re.compile(r"NATS/1\.0 [45]")
 _BATCH: Final = re.compile(r'\A\d{1,9}\Z|(?<="batch":)\d{1,9}')
 _IN_BATCHES: Final = re.compile(rb"Nats-Batch-|\$FI")
 _IN_MEMORY: Final = re.compile(
-    rb'\+NXT|"mem_storage":true|"persist_mode":"async"|pinned_client|"flow_control"|STREAM\.RESTORE|STREAM\.SNAPSHOT'
+    rb'\+NXT|"mem_storage":true|"persist_mode":"async"|pinned_client|"flow_control"|STREAM\.RESTORE|STREAM\.SNAPSHOT|'
+    rb'^(?=.*"discard":"new").*"(mirror|sources)"'
 )
-"""Matches requests that may create state which a server keeps only in memory."""
+"""Matches requests that may create state which a server keeps only in memory, such as a full mirror's retry timer."""
+_HANDED_OVER: Final = re.compile(rb"\+NXT|pinned_client|\$FI")
+_REFUSED_SUBSCRIPTION: Final = "Permissions Violation for Subscription"
 
 
 class Script(NamedTuple):
@@ -193,17 +196,22 @@ def rests(trace: Trace) -> list[int]:
     ]
 
 
-def safe_restart_points(trace: Trace, heard: Observations) -> list[int]:
-    """Return the positions in a script at which a server restart must not change any response.
+def safe_restart_points(trace: Trace, heard: Observations, *, is_handover: bool = False) -> list[int]:
+    """Return the positions in a script at which a server restart, or else a handover, must not change any response.
 
     ``heard`` holds the responses from a run without restarts. A restart is safe if no pull request is waiting, no
-    publish batch is open, and no memory-only state has been created.
+    publish batch is open, and no memory-only state has been created. A handover keeps pull requests, pins and fast
+    batches, but sends an extra heartbeat.
     """
     written = [msgspec.json.encode(step) for step in trace.steps]
+    written = [_HANDED_OVER.sub(b"", each) for each in written] if is_handover else written
     batches = [position for position, step in enumerate(written) if _IN_BATCHES.search(step)]
     lost = (n for n, step in enumerate(trace.steps) if _IN_MEMORY.search(written[n]) or _lasts_one_connection(step))
     last = next(lost, len(written) - 1)
-    waits = list(_waits(trace, heard))
+    waits = [] if is_handover and not any(b"idle_heartbeat" in each for each in written) else [*_waits(trace, heard)]
+    # A client that reconnects repeats a refused subscription, and gets the error again.
+    refusals = [arrival_of(each) for lane in heard.values() for each in lane if _REFUSED_SUBSCRIPTION in str(each)]
+    waits += [(at, trace.end) for at in refusals if at is not None and not is_handover]
     return [
         position
         for position, step in enumerate(trace.steps[: last + 1])
