@@ -127,6 +127,20 @@ def timer_cases(language: str) -> list[str]:
     return [str(BUILD / "go" / "timer-cases")]
 
 
+@cache
+def running_consumer(language: str) -> list[str]:
+    """Return the command that consumes continuously in ``language``; skip the test if its tools are missing."""
+    if language == "python":
+        return [sys.executable, str(PROGRAMS / "python" / "consume.py")]
+    program(language)
+    if language == "javascript":
+        return ["node", str(BUILD / "javascript" / "consume.mjs")]
+    if language == "java":
+        return [*program(language)[:-1], "interop.Consume"]
+    _run("go", "build", "-o", "running-consumer", "./consume", cwd=BUILD / "go")
+    return [str(BUILD / "go" / "running-consumer")]
+
+
 def example(language: str) -> tuple[list[str], Path]:
     """Return the command and the folder for running a program in ``examples``, with the clients installed already."""
     program(language)
