@@ -18,7 +18,7 @@ from refjs.errors.table import ApiError
 from refjs.jetstream.api.account_streams import AccountStreams
 from refjs.jetstream.api.metadata_log import MetadataLog
 from refjs.jetstream.api.request_owner import RequestOwner
-from refjs.jetstream.streams.api_level import demands_too_much
+from refjs.jetstream.api_level import demands_too_much
 from refjs.subject.grammar import matches
 from refjs.types.message import Message
 from refjs.types.units import Subject

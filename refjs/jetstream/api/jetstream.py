@@ -19,7 +19,7 @@ from refjs.jetstream.api.account_streams import AccountStreams
 from refjs.jetstream.api.api_queue import ApiQueue
 from refjs.jetstream.api.api_service import ApiService
 from refjs.jetstream.api.metadata_log import Done, MetadataCompaction
-from refjs.jetstream.streams.api_level import why_unsupported
+from refjs.jetstream.api_level import why_unsupported
 from refjs.replica.metadata_entries import (
     AssignStream,
     FinalizeStream,

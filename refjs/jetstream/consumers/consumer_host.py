@@ -25,6 +25,7 @@ from refjs.consumer.entries import (
 )
 from refjs.engine.engine import Engine, Worker
 from refjs.engine.timers import Timer
+from refjs.jetstream.api_level import demands_too_much
 from refjs.jetstream.consumers import acks
 from refjs.jetstream.consumers.advisories import Advisories
 from refjs.jetstream.consumers.consumer_info import replicated_info
@@ -47,7 +48,6 @@ from refjs.jetstream.consumers.reply_subjects import (
     parse_position,
     sent_form,
 )
-from refjs.jetstream.streams.api_level import demands_too_much
 from refjs.replica.entries import ForConsumer, GroupEntry
 from refjs.replica.outcomes import GroupOutcome
 from refjs.replica.replica import Replica

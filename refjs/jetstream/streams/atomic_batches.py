@@ -15,8 +15,8 @@ from refjs.engine.server_quota import bound
 from refjs.engine.timers import Timer
 from refjs.errors import table
 from refjs.errors.table import ApiError
+from refjs.jetstream.api_level import demands_too_much, without_level
 from refjs.jetstream.consumers.advisories import Advisories
-from refjs.jetstream.streams.api_level import demands_too_much, without_level
 from refjs.stream.entries import Publish
 from refjs.types.config import StreamConfig
 from refjs.types.digits import U64_MAX, read_u64

@@ -11,7 +11,7 @@ from refjs.account.subscription import Receiver, Subscription
 from refjs.api_json.delivery_requests import DirectGetRequest, decode_direct_get, decode_direct_last
 from refjs.engine.engine import Engine
 from refjs.engine.timers import Timer
-from refjs.jetstream.streams.api_level import demands_too_much
+from refjs.jetstream.api_level import demands_too_much
 from refjs.stream.search import count_from, next_matching, select, seq_at
 from refjs.stream.stream import Stream
 from refjs.types.message import LostMessage, Message, StoredMessage

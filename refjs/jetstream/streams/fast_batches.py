@@ -16,8 +16,8 @@ from refjs.engine.server_quota import bound
 from refjs.engine.timers import Timer
 from refjs.errors import table
 from refjs.errors.table import ApiError
+from refjs.jetstream.api_level import demands_too_much, without_level
 from refjs.jetstream.consumers.acks import Answer
-from refjs.jetstream.streams.api_level import demands_too_much, without_level
 from refjs.replica.outcomes import GroupOutcome
 from refjs.storage.codec import CorruptData, Reader, Writer
 from refjs.stream.entries import Duplicate, Publish, Refused, Skipped, Stored

@@ -504,3 +504,50 @@ def test_a_new_stream_has_a_leader_right_after_a_restart() -> None:
     client = net.connect("n1")
     create(client, num_replicas=5)
     assert client.store("s.a", timeout=30 * SECOND)["seq"] == 1
+
+
+@pytest.mark.req("CLU-MET-007")
+def test_a_removed_server_leaves_the_stream_info_at_once() -> None:
+    """The stream's Raft group still has the server at that time."""
+    net = cluster(security=SECURITY)
+    client, gone = net.connect(net.leader(), "a"), net.followers()[0]
+    create(client, num_replicas=3)
+    net.stop(gone)
+    net.run(SECOND)
+    assert net.connect(net.leader(), "s").api("SERVER.REMOVE", {"peer": gone})["success"]
+    assert gone not in members(client)
+
+
+@pytest.mark.req("CLU-MET-006")
+def test_repeated_step_downs_make_every_server_the_meta_leader() -> None:
+    """Followers with equal logs take turns."""
+    net, leaders = cluster(security=SECURITY), set[str]()
+    for _ in range(3):
+        assert net.connect("n1", "s").api("META.LEADER.STEPDOWN")["success"]
+        net.run(SECOND)
+        leaders.add(net.leader())
+    assert leaders == set(net.names)
+
+
+@pytest.mark.req("CLU-PLC-001")
+def test_new_streams_do_not_wait_for_a_server_that_is_down() -> None:
+    """The name of its group would make that server the first candidate of some stream."""
+    net = cluster()
+    net.stop(net.followers()[0])
+    client = net.connect(net.leader())
+    for name in "ABCDEFGHIJKL":
+        assert client.api(f"STREAM.CREATE.{name}", {"name": name, "num_replicas": 3}, 100 * MILLISECOND)["did_create"]
+
+
+@pytest.mark.req("CLU-REC-002")
+@pytest.mark.parametrize("seed", range(3))
+def test_a_stream_accepts_publishes_soon_after_all_servers_restart(seed: int) -> None:
+    """Neither the meta group nor the stream waits for an election timeout, which is at least four seconds."""
+    net = cluster(seed=seed)
+    create(net.connect("n1"), num_replicas=3)
+    for name in net.names:
+        net.kill(name)
+    for name in net.names:
+        net.rejoin(name)
+    net.run(3_600 * MILLISECOND)
+    assert net.connect("n1").store("s.x", timeout=100 * MILLISECOND)["seq"] == 1
