@@ -88,8 +88,12 @@ class Roster:
         return self._heard.get(server, 0)
 
     def is_led(self, now: Nanos) -> bool:
-        """Return whether any other online server reports a meta leader that is online."""
-        return any(status.leader and self.online(status.leader, now) for status in self._present(now))
+        """Return whether any other online server reports a meta leader that is online, other than this server.
+
+        A follower keeps naming a leader that has stepped down until its own election timeout ends.
+        """
+        leaders = [status.leader for status in self._present(now) if status.leader not in ("", self.me)]
+        return any(self.online(leader, now) for leader in leaders)
 
     def leaderless(self, now: Nanos) -> set[ServerId]:
         """Return the other online servers that report no meta leader."""
