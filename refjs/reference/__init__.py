@@ -23,6 +23,7 @@ Read the modules in this order, next to docs/how-jetstream-works.md:
 5. ``retention`` decides when an acknowledgement removes a message from the stream.
 6. ``pull`` decides which pull request receives each message.
 7. ``jetstream`` connects the stream to its consumers and advances the simulated clock.
+8. ``cluster`` is a separate model of the servers that keep each stream, and of requests while servers are down.
 
 The model uses the same field names as the JetStream API. Durations and timestamps are integer nanoseconds, as they are
 in the JetStream API. An operation that the server rejects returns an ``ApiError`` and changes nothing. IDs such as
@@ -30,7 +31,7 @@ STR-DUP-001 refer to the rule catalogue in docs/spec.
 
 The package leaves out:
 
-- the wire protocol, accounts, account limits, advisories, persistence, restarts and clustering;
+- the wire protocol, accounts, account limits, advisories, persistence, restarts and Raft;
 - a stream's ``subjects`` (this stream captures every publish), mirrors, sources, subject transforms, republishing,
   atomic batches, counters, schedules, delete markers and direct get;
 - push consumers, flow control, heartbeats, ``inactive_threshold``, ``max_expires``, and ``max_bytes`` in pull requests;
@@ -39,6 +40,7 @@ The package leaves out:
 - the nats-server defects that docs/spec marks as "Defect to avoid".
 """
 
+from refjs.reference.cluster import Cluster
 from refjs.reference.config import MILLISECOND, MINUTE, SECOND, ConsumerConfig, StreamConfig
 from refjs.reference.consumer import ConsumerInfo, Delivery, SequencePair
 from refjs.reference.errors import ApiError
@@ -51,6 +53,7 @@ __all__ = [
     "MINUTE",
     "SECOND",
     "ApiError",
+    "Cluster",
     "ConsumerConfig",
     "ConsumerInfo",
     "Delivery",

@@ -6,6 +6,7 @@ import doctest
 import pkgutil
 import re
 from collections.abc import Callable
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Final
 
@@ -13,6 +14,7 @@ import pytest
 
 from refjs import reference
 from refjs.testing.peer import RealServer
+from tests.support.wire_cluster import Cores, Processes, WireCluster
 from tests.support.wire_jetstream import SocketLink, VirtualLink, WireJetStream
 
 ROOT: Final = Path(__file__).parents[2]
@@ -22,9 +24,10 @@ WITH_EXAMPLES: Final = [title for title, text in SECTIONS.items() if ">>>" in te
 _RULE: Final = r"\b[A-Z]{3}-[A-Z]+-\d{3}\b"
 
 
-def run_examples(text: str, jetstream: Callable[..., object]) -> None:
-    """Run the examples in ``text``, with ``jetstream`` in the place of the reference's ``JetStream``."""
-    names = {name: getattr(reference, name) for name in reference.__all__} | {"JetStream": jetstream}
+def run_examples(text: str, jetstream: Callable[..., object], cluster: Callable[..., object]) -> None:
+    """Run the examples in ``text``, with ``jetstream`` and ``cluster`` in the place of the reference's classes."""
+    names = {name: getattr(reference, name) for name in reference.__all__}
+    names |= {"JetStream": jetstream, "Cluster": cluster}
     test = doctest.DocTestParser().get_doctest(re.sub(r"(?m)^```$", "", text), names, "examples", None, 0)
     report: list[str] = []
     result = doctest.DocTestRunner(verbose=False).run(test, out=report.append)
@@ -34,13 +37,13 @@ def run_examples(text: str, jetstream: Callable[..., object]) -> None:
 
 def test_the_examples_run_on_the_reference() -> None:
     """The examples of the page and of the package docstring print what they show."""
-    run_examples(PAGE, reference.JetStream)
-    run_examples(reference.__doc__, reference.JetStream)
+    run_examples(PAGE, reference.JetStream, reference.Cluster)
+    run_examples(reference.__doc__, reference.JetStream, reference.Cluster)
 
 
 def test_the_examples_run_on_the_core() -> None:
     """A refjs server gives the same results as the examples."""
-    run_examples(PAGE, lambda config=None: WireJetStream(VirtualLink(), config))
+    run_examples(PAGE, lambda config=None: WireJetStream(VirtualLink(), config), lambda tags: WireCluster(Cores(tags)))
 
 
 @pytest.mark.slow
@@ -54,9 +57,9 @@ def test_the_examples_run_on_nats_server(title: str) -> None:
         links.append(SocketLink(server.port))
         return WireJetStream(links[-1], config)
 
-    with RealServer() as server:
+    with RealServer() as server, ExitStack() as stack:
         try:
-            run_examples(SECTIONS[title], jetstream)
+            run_examples(SECTIONS[title], jetstream, lambda tags: WireCluster(Processes(tags, stack)))
         finally:
             for link in links:
                 link.socket.close()
