@@ -1,8 +1,8 @@
 """Models where a cluster keeps its streams, and which requests work while servers are down.
 
 Each method returns when the cluster has settled, so the model has no elections and no changes in progress. An update
-settles only if a majority of the stream's old servers and all of its new servers are up. The model also
-remembers the tags of a server that is down, whereas a real meta leader forgets them when it restarts.
+settles only if a majority of the stream's old servers and all of its new servers are up. The model also remembers the
+tags of a server that is down, whereas a real meta leader forgets them when it restarts.
 """
 
 from __future__ import annotations
