@@ -398,8 +398,9 @@ class Trace:
         seq, is_same, places = self._choose_seq(), self.rng.random() < 0.5, dict[str, Place]()
         for name in self.servers.hosts():
             for place in judge.places_of(self.servers, name).get(seq if is_same else self._choose_seq(), [])[:1]:
-                at = self.rng.randrange(place.at, place.end)
-                places[name] = Place(place.file, at, at + 1)
+                if place.at < place.end:  # A record that was just moved can still be in a write buffer.
+                    at = self.rng.randrange(place.at, place.end)
+                    places[name] = Place(place.file, at, at + 1)
         self._damage(places)
 
     def damage_index(self) -> None:
