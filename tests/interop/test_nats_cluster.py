@@ -95,6 +95,9 @@ def test_a_dead_server_is_removed(pair: Pair, tmp_path: Path) -> None:
     """``nats server raft peer-remove`` takes a server out that is gone, and the report has one less."""
     for cluster in pair:
         cluster.servers["n3"].kill()
+        if cluster is pair[0]:  # If n3 was its meta leader, nats-server needs several seconds to elect another.
+            _until(cluster, "server raft step-down --force", tmp_path)
+            time.sleep(2)
         code, said = ask(cluster.servers["n1"], "admin", "server raft peer-remove n3 --force", tmp_path)
         assert code == 0, said
         _until(cluster, "server check meta --expect=2 --lag-critical=100 --seen-critical=10s", tmp_path)
