@@ -164,7 +164,7 @@ class GroupedClusterView(ClusterView):
         return None
 
     def why_it_stays(self, assignment: AssignStream, wanted: StreamConfig) -> ApiError | None:
-        if self.all_offline(assignment):  # Nobody would confirm the update.
+        if self.all_offline(assignment):  # No stream leader could respond to the update.
             return table.STREAM_OFFLINE
         keep = self._may_stay(assignment, wanted)
         refused = why_it_stays(assignment, wanted) or self._check_growth(assignment, wanted)
@@ -237,7 +237,7 @@ class GroupedClusterView(ClusterView):
         fit = [peer for peer in raft.peers if peer != raft.me and self._suits(peer, wish)]
         if not fit:
             return table.CLUSTER_NO_PEERS.filled("no replacement peer connected")
-        fit.sort(key=lambda peer: peer < raft.me)  # Among equals, repeated step-downs go round all servers.
+        fit.sort(key=lambda peer: peer < raft.me)  # Rotate through followers whose logs are equally long.
         return max(fit, key=lambda peer: raft.state.progress[peer].match)
 
     def _suits(self, peer: ServerId, wish: Placement) -> bool:

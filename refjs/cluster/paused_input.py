@@ -80,7 +80,7 @@ class PausedInput:
             paused.subjects.insert(subject, group)
 
     def scope_of(self, group: str) -> HandoverScope | None:
-        """Return the messages that are delayed for ``group``, or None if the group is not paused."""
+        """Return the account, streams and subjects that are paused for ``group``, or None if it is not paused."""
         return self._scopes.get(group)
 
     def resume(self, group: str) -> None:

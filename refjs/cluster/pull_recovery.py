@@ -41,7 +41,7 @@ _NOT_FINAL: Final = (b"NATS/1.0 100", b"NATS/1.0 409 Batch Completed")
 
 @final
 class _Inbox:
-    """The open pull requests with one reply subject, oldest first. Each has the server that it waits on."""
+    """The open pull requests with one reply subject, oldest first. Each is paired with the leader that has it."""
 
     __slots__ = ("account", "reply", "requests", "stream", "subject")
 
@@ -171,7 +171,7 @@ class PullRecovery:
     # -- repeating requests ---------------------------------------------------------------------------------------
 
     def lose(self, server: ServerId, now: Nanos) -> None:
-        """Take back the requests that waited on an unreachable server, and drop those that it takes back itself."""
+        """Queue the requests that ``server`` was serving, and drop its clients' requests, which it will repeat."""
         for inbox in list(self.inboxes.values()):
             for request, leader in inbox.requests:
                 if leader == server:

@@ -48,7 +48,7 @@ class Cluster:
         self.servers = dict(servers)
         self.down: set[str] = set()
         self.waiting: set[str] = set()
-        """The servers that are up, but have had no meta leader since their start and have not opened their streams."""
+        """The restarted servers that are waiting for a meta leader before they start their replicas."""
         self.streams: dict[str, Assignment] = {}
         self.preferred: Sequence[str] = ()
         """The servers that win a tie. A real cluster decides by free space, load and leadership (CLU-PLC-003)."""
@@ -70,11 +70,11 @@ class Cluster:
         return len(members - self.down) > len(members) / 2
 
     def serving(self, stream: Assignment) -> list[str]:
-        """Return the servers on which a stream is open."""
+        """Return the servers that are running a replica of the stream."""
         return [each for each in stream.servers if each not in self.down | self.waiting]
 
     def has_leader(self, stream: Assignment) -> bool:
-        """Return whether a stream is open on more than half of its servers."""
+        """Return whether a quorum of the stream's replicas is running."""
         return len(self.serving(stream)) > len(stream.servers) / 2
 
     def remove_server(self, server: str) -> ApiError | None:
@@ -153,11 +153,11 @@ class Cluster:
     # -- requests while servers are down ------------------------------------------------------------------------
 
     def stream_names(self) -> list[str] | ApiError:
-        """Return the names of all streams. Only the meta leader answers, and it needs no stream (CLU-RD-001)."""
+        """Return the names of all streams, including offline ones. The meta leader answers (CLU-RD-001)."""
         return sorted(self.streams) if self.has_quorum(self.servers) else UNAVAILABLE
 
     def stream_info(self, name: str) -> ClusterInfo | ApiError:
-        """Describe a stream. Any of its servers answers, and otherwise the meta leader (CLU-RD-002, CLU-RD-004)."""
+        """Describe a stream. If no replica is running, the meta leader returns an error (CLU-RD-002, CLU-RD-004)."""
         stream = self.streams.get(name)
         if stream is None or not self.serving(stream):
             return self._check_assignment(name) or OFFLINE

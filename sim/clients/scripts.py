@@ -197,7 +197,7 @@ def rests(trace: Trace) -> list[int]:
 
 
 def safe_restart_points(trace: Trace, heard: Observations, *, is_handover: bool = False) -> list[int]:
-    """Return the positions in a script at which a server restart, or else a handover, must not change any response.
+    """Return the positions in a script at which a restart (or a step-down, if ``is_handover``) changes no response.
 
     ``heard`` holds the responses from a run without restarts. A restart is safe if no pull request is waiting, no
     publish batch is open, and no memory-only state has been created. A handover keeps pull requests, pins and fast

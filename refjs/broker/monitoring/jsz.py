@@ -67,7 +67,7 @@ def read_options(given: PageOptions) -> JszOptions:
 
 
 def jsz(source: PageSource, options: JszOptions) -> str:
-    """Return the ``/jsz`` page. Raise ``BadOptionError`` if only the meta leader should respond, and this is not it."""
+    """Return the ``/jsz`` page. Raise ``BadOptionError`` for ``leader_only`` unless this is the meta leader."""
     if options.leader_only and (source.jetstream is None or not source.jetstream.leads()):
         raise BadOptionError("filtered response: not leader")
     members = Members()

@@ -1,6 +1,7 @@
 """The client state that only a stream's leader has, and that a handover passes to the next leader (CLU-CON-002).
 
-Pinned clients and open fast batches are encoded for the successor. Waiting pull requests are sent to it again.
+The old leader encodes its pinned clients and open fast batches for the next leader. It forwards each waiting pull
+request as a new request.
 """
 
 from __future__ import annotations

@@ -98,7 +98,9 @@ class RouteRemote:
         """
         while not self.given_up:
             peer = "" if self.theirs is None else self.theirs.server_id
-            if self._keeper.is_alone() if peer == self._keeper.hello().server_id else not self._keeper.linked(peer):
+            leads_back = peer == self._keeper.hello().server_id
+            is_needed = self._keeper.is_alone() if leads_back else not self._keeper.linked(peer)
+            if is_needed:
                 await self._attempt()
             wait = _APART << min(self._attempts, 5) if self.config.connect_backoff else _APART
             seconds = min(wait, _APART_MAX) / SECOND
