@@ -11,7 +11,7 @@ from refjs.account.mapping import Mappings
 from refjs.account.remote_usage import RemoteUsage
 from refjs.account.route import AccountReceivers, Route, ServiceRoute
 from refjs.account.subscription import Subscription
-from refjs.subject.grammar import DOT, has_wildcards, is_concrete
+from refjs.subject.grammar import DOT, has_wildcards, is_concrete, is_valid_pattern
 from refjs.subject.import_transform import as_pattern, interest_there
 from refjs.subject.interest import Interest
 from refjs.subject.transform import Transform
@@ -31,7 +31,7 @@ _SHRINK_FACTOR: Final = 4
 class StreamLink:
     """A stream import, which forwards messages on the exporter's ``source`` subject to the ``importer`` account."""
 
-    __slots__ = ("_name", "_rng", "_transform", "allow_trace", "importer", "pattern", "source")
+    __slots__ = ("_is_widened", "_name", "_rng", "_transform", "allow_trace", "importer", "pattern", "source")
 
     def __init__(
         self, importer: Account, source: Subject, transform: Transform | None, *, allow_trace: bool = False
@@ -42,6 +42,8 @@ class StreamLink:
         self._transform = transform
         self._rng = Rng(0)  # Import transforms never use random numbers, so a fixed seed is enough.
         self._name = source if transform is None else transform.destination
+        self._is_widened = has_wildcards(self._name) and not has_wildcards(source) and is_valid_pattern(self._name)
+        """Whether the import maps a literal subject to one with wildcards, which a subscriber may fill in."""
         self.pattern = as_pattern(self._name)
         """The imported subjects as a wildcard pattern in the importing account.
 
@@ -61,6 +63,8 @@ class StreamLink:
         ``subject`` must match ``source``. The importing account's built-in services do not receive imported messages.
         """
         there = subject if self._transform is None else self._transform.rewrite(subject, self._rng)
+        if self._is_widened:
+            there = self.importer.find_literal(there)
         found = [s for s in self.importer.receivers(there) if s.sink is None or not s.local]
         return AccountReceivers(self.importer.name, there, Route(found)) if found else None
 
@@ -304,6 +308,10 @@ class Account:
     def receivers(self, subject: Subject) -> list[Subscription]:
         """Return this account's subscriptions that receive a message on ``subject``."""
         return [s for s in self._interest.match(subject) if s.receives(subject)]
+
+    def find_literal(self, pattern: Subject) -> Subject:
+        """Return the first literal subject within ``pattern`` that has a subscriber, or else ``pattern`` itself."""
+        return next((each for each in self._interest.patterns_colliding(pattern) if not has_wildcards(each)), pattern)
 
     def _route_to(self, subscriptions: tuple[Subscription, ...]) -> Route:
         """Return the route to ``subscriptions``. Subjects with the same receivers share one route object."""

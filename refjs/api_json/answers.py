@@ -209,10 +209,11 @@ def consumer_names(page: Page, names: list[str]) -> bytes:
     return _answer("consumer_names_response", f'{_page(page)},"consumers":{string_array(names)}')
 
 
-def consumer_list(page: Page, infos: list[ConsumerInfo]) -> bytes:
+def consumer_list(page: Page, infos: list[ConsumerInfo], missing: list[str] | None = None) -> bytes:
     """Encode one page of a CONSUMER.LIST response, without the server version in the metadata (CON-API-015)."""
     shown = ",".join([f"{{{consumer_members(info)}}}" for info in infos])
-    return _answer("consumer_list_response", f'{_page(page)},"consumers":[{shown}]')
+    absent = f',"missing":{string_array(missing)}' if missing else ""
+    return _answer("consumer_list_response", f'{_page(page)},"consumers":[{shown}]{absent}')
 
 
 def consumer_paused(until: Nanos | None, now: Nanos) -> bytes:

@@ -12,13 +12,13 @@ from refjs.cluster.placement import matches_tags
 from refjs.cluster.recovery.quorum_override import begin
 from refjs.cluster.replica_health import ReplicaHealth
 from refjs.cluster.roster import Roster
-from refjs.engine.cluster_state import GroupView, MemberView
+from refjs.engine.cluster_state import ConsumerList, GroupView, MemberView
 from refjs.engine.cluster_view import ClusterView, ReplyCallback
 from refjs.engine.options import BrokerOptions
 from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.jetstream.api.jetstream import JetStream
-from refjs.jetstream.api.stream_moves import is_placed_alike, why_it_stays
+from refjs.jetstream.api.stream_moves import is_placed_alike
 from refjs.raft.node import Raft
 from refjs.raft.state import Role
 from refjs.replica.metadata_entries import AssignStream
@@ -55,6 +55,8 @@ class GroupedClusterView(ClusterView):
         """The term, log index and completion callback of each server removal that has not committed yet."""
         self.abandoned: list[str] = []
         """The Raft groups of streams whose restore from a backup failed, and which the meta leader must delete."""
+        self.consumer_lists: dict[str, ConsumerList] = {}
+        """The lists that ``accounts.consumer_lists`` maintains."""
         self._old_streams: set[str] | None = None
         """The groups of all streams that existed when this server first caught up with the metadata."""
 
@@ -121,6 +123,12 @@ class GroupedClusterView(ClusterView):
     def without_leader(self) -> bool:
         return self._logs.groups[META].is_leaderless()
 
+    def knows_leader(self) -> bool:
+        return self._logs.groups[META].raft.leader != ""
+
+    def last_consumers(self, assignment: AssignStream) -> ConsumerList | None:
+        return self.consumer_lists.get(assignment.group)
+
     def leaderless(self, assignment: AssignStream) -> bool:
         group = self._logs.groups.get(assignment.group)
         return group is not None and group.is_leaderless()
@@ -133,6 +141,9 @@ class GroupedClusterView(ClusterView):
 
     def all_offline(self, assignment: AssignStream) -> bool:
         return not any(self._roster.online(ServerId(each), self._logs.now) for each in assignment.holders())
+
+    def is_online(self, server: str) -> bool:
+        return self._roster.online(ServerId(server), self._logs.now)
 
     def members(self, group: str) -> list[PeerInfo]:
         known = self._logs.groups[group]
@@ -163,14 +174,11 @@ class GroupedClusterView(ClusterView):
     def check_replicas(self, replicas: int) -> None:
         return None
 
-    def why_it_stays(self, assignment: AssignStream, wanted: StreamConfig) -> ApiError | None:
-        if self.all_offline(assignment):  # No stream leader could respond to the update.
-            return table.STREAM_OFFLINE
-        keep = self._may_stay(assignment, wanted)
-        refused = why_it_stays(assignment, wanted) or self._check_growth(assignment, wanted)
-        if refused is not None or keep == assignment.peers:
+    def check_servers(self, assignment: AssignStream, wanted: StreamConfig) -> ApiError | None:
+        refused = self._check_growth(assignment, wanted)
+        if refused is not None or is_placed_alike(decode_stream_config(assignment.config), wanted):
             return refused
-        chosen = self._logs.choose(wanted, keep)
+        chosen = self._logs.choose(wanted, self._may_stay(assignment, wanted))
         return chosen if isinstance(chosen, ApiError) else None
 
     def _check_growth(self, assignment: AssignStream, wanted: StreamConfig) -> ApiError | None:

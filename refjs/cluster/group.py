@@ -51,6 +51,7 @@ class Group:
         "dropped",
         "erased",
         "has_changes",
+        "is_alone",
         "is_damage_logged",
         "lacks_quorum",
         "lacks_space",
@@ -62,6 +63,7 @@ class Group:
         "raft",
         "rescued_until",
         "revision",
+        "settled",
         "snapshot",
         "state_health",
         "timer",
@@ -102,6 +104,10 @@ class Group:
         self.origin: Peers = ()
         """The servers that held the stream before the current membership change."""
         self.revision = 0
+        self.settled = 0
+        """The latest revision of the assignment that this server has seen without a membership change in progress."""
+        self.is_alone = False
+        """Whether this voter has given up the only other voter, which the assignment removes (``quorum_override``)."""
         self.progress: MembershipProgress | None = None
         """The progress of the current membership change."""
         self.body_store: GroupBodies | None = None
@@ -144,6 +150,12 @@ class Group:
         was_whole = not self.state_health
         self.state_health = max(self.state_health, damage)
         return was_whole
+
+    def count_on_partner(self) -> None:
+        """Require the other voter for a quorum again, if it has been given up."""
+        if self.is_alone:
+            self.is_alone = False
+            self.raft.give_up(())
 
     def touch(self) -> None:
         """Schedule the group for processing, because it may have something to send, fsync or apply."""
@@ -207,6 +219,13 @@ class Group:
         bodies.compacted()
         bodies.clean()
         return state
+
+    def learn_commit_from_journal(self) -> None:
+        """Advance the commit index to the last entry that the sequence journal records as applied."""
+        facts = self.bodies.read_journal()
+        index = min(max(facts, default=0), self.raft.last_index)  # Damage can have shortened the log.
+        if index in facts:
+            self.raft.learn_commit(index, facts[index].term)
 
     def snapshot_index(self) -> int:
         """Return the index of the last entry that the snapshot covers, or 0 if there is no snapshot."""

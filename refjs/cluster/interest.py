@@ -3,7 +3,8 @@
 A server sends each change to its subscriptions as a numbered update. A receiver that misses an update requests a full
 interest snapshot. A periodic heartbeat reveals a lost final update and shows that the sender is alive. If a server is
 silent for too long, its interest is dropped, so that requests to its subscribers fail with "no responders" instead of
-timing out.
+timing out. If the routes report their own failure, the plain subscriptions of a silent server's clients are kept,
+because a server that has only stood still receives their messages afterwards (CLU-RTE-007).
 
 A hub server also advertises the subscriptions of its leaf nodes, with the name of each leaf node's cluster. The other
 hub servers need that name to keep a leaf cluster's interest and messages from returning to it (LEAF-CLU-002).
@@ -11,6 +12,7 @@ hub servers need that name to keep a leaf cluster's interest and messages from r
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from typing import Final, TypeAlias, assert_never, final
 
 from refjs.account.account import Account
@@ -40,10 +42,12 @@ Key: TypeAlias = tuple[str, Subject, bytes]
 class Peer:
     """The subscription interest of a remote server, as of the last update received from that server."""
 
-    __slots__ = ("asked_at", "birth", "heard", "known", "reads_leaves", "subscriptions", "version")
+    __slots__ = ("asked_at", "birth", "heard", "is_silent", "known", "reads_leaves", "subscriptions", "version")
 
     def __init__(self) -> None:
         self.known = False
+        self.is_silent = False
+        """Whether the server has been silent, and has not sent its interest since. Its messages may be old."""
         self.birth = 0
         self.version = 0
         self.heard: Nanos = 0
@@ -87,6 +91,12 @@ class ClusterInterest(AccountWatcher):
         self.has_changed = False
         """Whether this server has subscription changes that it has not yet sent to the other servers."""
         self._advertised = advertised
+        self.has_silent = False
+        """Whether any server has been silent, and has not sent its interest since."""
+        self.outlasts_silence: Callable[[Key], bool] = lambda _: False
+        """Returns whether an interest of a silent server is kept."""
+        self.silenced: Callable[[ServerId], None] = lambda _: None
+        """Is called when a server has become silent."""
         for account in accounts.values():
             self.account_added(account)
 
@@ -209,7 +219,8 @@ class ClusterInterest(AccountWatcher):
         """Drop the interest of a server that is no longer reachable."""
         peer = self._peers.get(server)
         if peer is not None:
-            self._drop(peer)
+            self._drop(peer, list(peer.subscriptions))
+            self._mark_silent(peer, is_silent=False)
 
     # -- remote interest ------------------------------------------------------------------------------------------
 
@@ -282,6 +293,8 @@ class ClusterInterest(AccountWatcher):
             return
         peer.known, peer.birth, peer.version = True, snapshot.birth, snapshot.version
         peer.asked_at = -HEARTBEAT_INTERVAL
+        if peer.is_silent:
+            self._mark_silent(peer, is_silent=False)
         if peer.subscriptions:
             wanted = {interest.key() for interest in snapshot.interest}
             for key in [key for key in peer.subscriptions if key not in wanted]:
@@ -335,16 +348,21 @@ class ClusterInterest(AccountWatcher):
                 account.unsubscribe(subscription)
 
     def _drop_silent(self, now: Nanos) -> None:
-        for peer in self._peers.values():
+        for server, peer in self._peers.items():
             if peer.known and now - peer.heard > SILENCE_MAX:
-                self._drop(peer)
+                self._drop(peer, [key for key in peer.subscriptions if not self.outlasts_silence(key)])
+                self._mark_silent(peer, is_silent=True)
+                self.silenced(server)
 
-    def _drop(self, peer: Peer) -> None:
+    def _mark_silent(self, peer: Peer, *, is_silent: bool) -> None:
+        peer.is_silent = is_silent
+        self.has_silent = any(each.is_silent for each in self._peers.values())
+
+    def _drop(self, peer: Peer, keys: list[Key]) -> None:
         peer.known = False
         gone: dict[str, list[Subscription]] = {}
-        for (name, _, _), theirs in peer.subscriptions.items():
-            gone.setdefault(name, []).extend(theirs)
-        peer.subscriptions = {}
+        for key in keys:
+            gone.setdefault(key[0], []).extend(peer.subscriptions.pop(key))
         for name, subscriptions in gone.items():
             account = self._accounts.get(name)
             if account is not None:

@@ -219,16 +219,8 @@ class ClusterLogs(Logs):
         return log, Replica(config, assignment.timestamp, profile, group.body_store)
 
     def _is_initial_member(self, assignment: AssignStream) -> bool:
-        """Return whether this server is a founding member of the stream's Raft group, rather than joining later.
-
-        After a restart, this server may replay old metadata that lists it as a founding member of a group that it has
-        since left. A server that has left a group must rejoin as a new member, because the other members may have voted
-        and stored entries in the meantime.
-        """
-        move, me = assignment.move, self._options.me
-        is_past = self._revision(_since(assignment)) > assignment.revision
-        comes = is_past or self._revision(_left(assignment.group)) > 0 or (move is not None and me not in move.origin)
-        return me in assignment.initial_members and not comes
+        has_left = self._revision(_left(assignment.group)) > 0
+        return assignment.is_founded_by(self._options.me, self.placed_in(assignment), has_left=has_left)
 
     def _is_new(self, assignment: AssignStream) -> bool:
         """Return whether the stream was created after this server started.
@@ -356,7 +348,10 @@ class ClusterLogs(Logs):
             return
         group.wanted = () if assignment.move is None else tuple(sorted(_servers(assignment.peers)))
         group.origin = () if assignment.move is None else tuple(_servers(assignment.move.origin))
+        if group.revision != assignment.revision:
+            group.count_on_partner()
         group.revision, group.progress = assignment.revision, None
+        group.settled = assignment.revision if assignment.move is None else group.settled
         group.touch()
 
     def hear(self, message: GroupMessage) -> None:
@@ -467,6 +462,8 @@ class ClusterLogs(Logs):
         if group.dropped:
             return
         if not group.raft.leads():
+            if group.is_alone and group.raft.leader not in ("", self._options.me):
+                group.count_on_partner()
             group.led_until = self.now if group.led_since else group.led_until
             group.led_since = 0
         elif not group.led_since:
@@ -596,7 +593,7 @@ class ClusterLogs(Logs):
         group = self.groups.get(assignment.group)
         if adopted is None or group is None:
             return False
-        return max(adopted, last_revision(group), self._revision(_since(assignment))) > assignment.revision
+        return assignment.is_kept_by(self._options.me, max(adopted, last_revision(group), self.placed_in(assignment)))
 
 
 def last_revision(group: Group) -> int:

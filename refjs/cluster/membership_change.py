@@ -18,6 +18,7 @@ from refjs.types.units import Nanos, ServerId
 
 HandOver: TypeAlias = Callable[[ServerId], None]
 
+_PAIR: Final = 2
 CAUGHT_UP: Final = 64
 """The maximum number of entries by which a learner may lag when it is promoted to voter.
 
@@ -60,43 +61,62 @@ def reshape(
         return MembershipProgress(Stage.MEMBERSHIP, "waiting for quorum to change membership")
     if (members.voters, members.learners) == (wanted, ()):
         return MembershipProgress(Stage.META, "waiting for peer set to settle")
-    joining = tuple(peer for peer in wanted if peer not in members.voters)
-    if set(members.learners) != set(joining):
-        raft.change_peers(members.voters, joining)
-        return MembershipProgress(Stage.CATCHUP, "waiting for peer to catch up before adding it")
-    if joining:
-        return _promote(raft, members, joining, away)
-    return _dismiss(raft, members, wanted, now, hand_over)
-
-
-def _promote(raft: Raft, members: Members, joining: Peers, away: Peers) -> MembershipProgress:
-    """Promote a learner that has caught up and is allowed to vote.
-
-    Promoting a learner that is still recovering from data loss could block elections, because that server cannot vote.
-    """
-    for peer in joining:
-        if peer not in away and _has_caught_up(raft, peer):
-            rest = tuple(each for each in joining if each != peer)
-            raft.change_peers((*members.voters, peer), rest)
-            return MembershipProgress(Stage.MEMBERSHIP, f"adding peer {peer}")
+    state = raft.state
+    ready = tuple([peer for peer in members.learners if peer not in away and _has_caught_up(raft, peer)])
+    others = sorted(
+        [peer for peer in members.voters if peer != raft.me], key=lambda peer: state.progress[peer].heard_at
+    )
+    after = find_next(members, wanted, ready, tuple(others), is_alone=state.members.lowered == 1)
+    if after is None:
+        return _hand_over(raft, wanted, now, hand_over)
+    if after != members:
+        raft.change_peers(after.voters, after.learners)
+    for peer in sorted(set(members.voters) ^ set(after.voters)):
+        return MembershipProgress(Stage.MEMBERSHIP, f"{'adding' if peer in after.voters else 'removing'} peer {peer}")
     return MembershipProgress(Stage.CATCHUP, "waiting for peer to catch up before adding it")
 
 
+def find_next(members: Members, wanted: Peers, ready: Peers, others: Peers, *, is_alone: bool) -> Members | None:
+    """Return the next membership on the way to ``wanted``, or None if the leader is the last voter that must leave.
+
+    ``ready`` lists the learners that have caught up. ``others`` lists the other voters with the least responsive one
+    first. That one is removed first, so that the remaining voters can commit the next step. A leader whose quorum has
+    been lowered to itself removes a departing partner before anything else.
+    """
+    joining = tuple([peer for peer in wanted if peer not in members.voters])
+    leaving = [peer for peer in others if peer not in wanted]
+    is_urgent = is_alone and len(others) == len(leaving) == 1 and not members.learners
+    if set(members.learners) != set(joining) and not is_urgent:
+        return Members(members.voters, joining)
+    if joining and not is_urgent:
+        promoted = [peer for peer in joining if peer in ready][:1]
+        learners = tuple([peer for peer in members.learners if peer not in promoted])
+        return Members(tuple(sorted([*members.voters, *promoted])), learners)
+    return Members(tuple([peer for peer in members.voters if peer != leaving[0]])) if leaving else None
+
+
+def may_go_alone(members: Members, me: ServerId, wanted: Peers, *, revision: int, settled: int, adopted: int) -> bool:
+    """Return whether one of two voters may continue without the other, which ``revision`` of the assignment removes.
+
+    Every committed entry is on both voters, so the other one cannot have formed a quorum without this server, unless an
+    earlier step allowed it. That is ruled out if ``revision`` is the first change since the ``settled`` one, this
+    server's log has ``adopted`` no later revision, and there is no learner that the other voter could have promoted.
+    """
+    staying = [peer for peer in members.voters if peer in wanted]
+    is_pair = len(members.voters) == _PAIR and not members.learners
+    return is_pair and staying == [me] and 0 < settled == revision - 1 and 0 < adopted <= revision
+
+
 def _has_caught_up(raft: Raft, peer: ServerId) -> bool:
+    """Return whether a learner may be promoted. One that is recovering from data loss could block elections."""
     progress = raft.state.progress.get(peer)
     if progress is None or progress.fenced:
         return False
     return progress.match > 0 and raft.commit - progress.match <= CAUGHT_UP
 
 
-def _dismiss(raft: Raft, members: Members, wanted: Peers, now: Nanos, hand_over: HandOver | None) -> MembershipProgress:
-    """Remove one departing voter, or transfer leadership if the leader is the last voter that must leave."""
+def _hand_over(raft: Raft, wanted: Peers, now: Nanos, hand_over: HandOver | None) -> MembershipProgress:
     progress = raft.state.progress
-    leaving = [peer for peer in members.voters if peer not in wanted and peer != raft.me]
-    if leaving:  # Remove the least responsive voter first, so that the remaining voters can commit the next step.
-        gone = min(leaving, key=lambda peer: progress[peer].heard_at)
-        raft.change_peers(tuple(each for each in members.voters if each != gone))
-        return MembershipProgress(Stage.MEMBERSHIP, f"removing peer {gone}")
     last = max(progress[peer].match for peer in wanted)
     successors = [peer for peer in wanted if progress[peer].match == last]
     # Choose a different successor on each attempt, because a leadership transfer to one server may keep failing.

@@ -8,8 +8,9 @@ from __future__ import annotations
 
 from collections.abc import Mapping
 from functools import partial
-from typing import assert_never, final
+from typing import Final, assert_never, final
 
+from refjs.account.account import Account
 from refjs.account.crypto import Crypto
 from refjs.account.external_services import ExternalServices
 from refjs.broker.broker import Broker
@@ -33,7 +34,7 @@ from refjs.cluster.full_disk import look_after_disk
 from refjs.cluster.group import Group
 from refjs.cluster.group_compaction import GroupCompaction
 from refjs.cluster.handover import Handovers
-from refjs.cluster.interest import ClusterInterest
+from refjs.cluster.interest import ClusterInterest, Key
 from refjs.cluster.leader_queries import LeaderQueries
 from refjs.cluster.logs import META, ClusterLogs
 from refjs.cluster.membership_change import Stage, reshape
@@ -88,8 +89,12 @@ from refjs.storage.cipher import Keyring, NoKeys
 from refjs.storage.disk import Disk, DiskError
 from refjs.types.config import Placement, StorageKind
 from refjs.types.log_line import Level
+from refjs.types.message import Message
 from refjs.types.rng import Rng
 from refjs.types.units import ConnId, Nanos, ServerId
+
+_NOT_FOR_LATER: Final = (b"$", b"_")
+"""The first characters of the subjects of services and inboxes, whose messages are useless after a delay."""
 
 
 @final
@@ -141,7 +146,9 @@ class Node:
         accounts = self.broker.accounts.by_name
         self._interest = ClusterInterest(cluster.me, rng.next64(), others, accounts, self._outgoing, now)
         self.broker.accounts.watchers.append(self._interest)
-        self._accounts = SharedAccounts(self.broker, self._roster, self._outgoing)
+        if cluster.routes_time_out:
+            self._interest.outlasts_silence, self._interest.silenced = self._outlasts_silence, self._do_without
+        self._accounts = SharedAccounts(self.broker, self._roster, self._outgoing, self._cluster_view.consumer_lists)
         self._handovers = Handovers(
             self.broker,
             self._logs,
@@ -271,6 +278,7 @@ class Node:
                 for group in self._logs.groups.values():  # A follower that loses its quorum still serves direct gets.
                     group.raft.beat_now(now)
                     group.touch()
+                self._accounts.consumer_lists.send_changes()
                 self.broker.take(event, now)
             case JetStreamSwitched():
                 raise AssertionError("JetStream cannot be enabled or disabled at run time in a cluster")
@@ -345,6 +353,8 @@ class Node:
         account = self.broker.accounts.get(routed.account)
         if self._pulls.inboxes:
             self._pulls.note_reply(routed)
+        if self._interest.has_silent and account is not None and _is_stale(account, routed.message):
+            return
         if account is not None and routed.traced is None:
             self.broker.engine.router.receive_routed(account, routed)
         elif account is not None and routed.traced is not None:
@@ -386,10 +396,21 @@ class Node:
         self._roster.lost(peer)
         self._interest.lost(peer)
         self._accounts.lost(peer)
+        self._do_without(peer)
+
+    def _do_without(self, peer: ServerId) -> None:
+        now = self._logs.now
         self._handovers.lose(peer, now)
         for group in self._logs.groups.values():
             group.raft.lose(peer, now)
             group.touch()
+
+    def _outlasts_silence(self, key: Key) -> bool:
+        """Return whether an interest is a plain subscription that is neither an inbox nor part of JetStream."""
+        account, subject, queue = key
+        streams = None if self.broker.jetstream is None else self.broker.jetstream.streams.get(account)
+        is_stored = streams is not None and streams.captures(subject)
+        return not (queue or is_stored or subject.startswith(_NOT_FOR_LATER))
 
     def _found(self, members: tuple[ServerId, ...], now: Nanos) -> None:
         meta = self._logs.groups.get(META)
@@ -516,13 +537,15 @@ class Node:
         self._membership_manager.look_after(jetstream, now)
         self._lost_quorums.look_after(jetstream, now)
         self._single_replica_recovery.look_after(jetstream, now)
-        self._quorum_override.look_after(now)
+        self._quorum_override.look_after(jetstream, now)
         renew_damaged(self._logs, now)
         self._logs.look_after_work()
         if self._storage_limits is not None:
             self._storage_limits.look_after()
         hand_over_sleeping(self._logs, jetstream, self._roster, now)
         look_after_disk(self._logs, self._roster, now)
+        if self._logs.groups[META].catch_up.is_current(now):
+            self._accounts.consumer_lists.forget_deleted()
         if self._is_retiring:
             self._hand_over()  # this server may have won elections since it began to shut down
         for group in self._logs.groups.values():
@@ -622,3 +645,11 @@ class Node:
         self.broker.check_invariants()
         for group in self._logs.groups.values():
             group.raft.check()
+
+
+def _is_stale(account: Account, message: Message) -> bool:
+    """Return whether an API request comes from a server that has been silent, judging by its unknown inbox.
+
+    Another server may have served or refused the request long ago (CLU-RD-006).
+    """
+    return message.target.startswith(b"$JS.API.") and message.reply != b"" and not account.has_interest(message.reply)

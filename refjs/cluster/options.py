@@ -44,3 +44,5 @@ class ClusterOptions:
 
     A follower acknowledges a message only after it has fsynced the entries.
     """
+    routes_time_out: bool = False
+    """Whether the embedding application reports ``PeerLost`` for a server that stays silent."""

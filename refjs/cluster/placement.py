@@ -50,6 +50,8 @@ class Spread:
     """A tag prefix. The servers that hold a stream's replicas must all have different tags with this prefix."""
     replicated_max: int = 0
     """The maximum number of replicated streams per server, or 0 for no limit."""
+    preferred: dict[str, list[str]] = field(default_factory=dict)
+    """The servers to choose first for a stream, by its name. The oracle uses this to follow another cluster."""
 
 
 @final
@@ -100,8 +102,10 @@ def choose(
     fit = [each for each in candidates if _fits(each, config, reasons, spread, has_it=each.server in keep)]
     positions = {server: index for index, server in enumerate(keep)}
     shrinks = len(keep) > config.num_replicas  # when scaling down, drop offline servers first
+    preferred = spread.preferred.get(config.name, [])
     fit.sort(
         key=lambda each: (
+            each.server not in preferred,
             each.server not in positions,
             shrinks and not each.online,
             positions.get(each.server, 0),
@@ -112,7 +116,8 @@ def choose(
     if len(fit) < config.num_replicas:
         return table.INSUFFICIENT_RESOURCES if keep and reasons.overloaded else reasons.error()
     chosen = fit[: config.num_replicas]
-    if not keep and 2 * sum(each.online for each in chosen) <= len(chosen):
+    is_new_group = not taken and not any(each.server in keep for each in chosen)
+    if is_new_group and 2 * sum(each.online for each in chosen) <= len(chosen):
         reasons.offline = True
         return reasons.error()
     return [str(each.server) for each in chosen]
@@ -171,7 +176,7 @@ def _fits(candidate: Candidate, config: StreamConfig, reasons: _Reasons, spread:
     placement = Placement() if config.placement is None else config.placement
     if placement.cluster not in ("", status.cluster):
         return False
-    if status.leaving and not has_it:
+    if status.leaving and candidate.online and not has_it:
         reasons.offline = True
         return False
     if _RESERVED in status.tags and not has_it:

@@ -110,11 +110,9 @@ def continue_download(logs: ClusterLogs, group: Group, host: StreamHost) -> None
         raft.step(offer, logs.now)
         group.touch()
         return
-    if work.download is None and not raft.lags() and (facts := group.bodies.read_journal()):
+    if work.download is None and not raft.lags():
         # After a restart, the log may have committed entries that are not applied yet. They need not be fetched again.
-        index = min(max(facts), raft.last_index)  # Damage can have shortened the log.
-        if index in facts:
-            raft.learn_commit(index, facts[index].term)
+        group.learn_commit_from_journal()
     if raft.lags():
         work.is_due = True
         return

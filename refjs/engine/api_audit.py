@@ -46,6 +46,8 @@ class ApiAudit:
         self._rng = rng
         self._time = time
         self._open: dict[tuple[str, Subject], _Asked] = {}
+        self.watcher: Callable[[Subject, bytes], None] | None = None
+        """Receives the reply subject and the text of every response. Only the simulator sets it."""
 
     def asked(self, account: Account, subject: str, reply: Subject, body: bytes) -> None:
         """Record an API request together with the client that sent it."""
@@ -81,6 +83,8 @@ class ApiAudit:
 
     def answered(self, account: Account, reply: Subject, response: bytes) -> None:
         """Publish the audit advisory for a request that has received its response."""
+        if self.watcher is not None:
+            self.watcher(reply, response)
         asked = self._open.pop((account.name, reply), None) if self._open else None
         if asked is None:
             return

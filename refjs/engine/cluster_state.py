@@ -7,10 +7,13 @@ manages the Raft groups.
 from __future__ import annotations
 
 from dataclasses import field
-from typing import final
+from typing import TypeAlias, final
 
 from refjs.lazy_dataclass import dataclass
 from refjs.types.units import Nanos
+
+ConsumerList: TypeAlias = dict[str, tuple[Nanos, bytes]]
+"""The creation time and the encoded configuration of each consumer of a stream, by name."""
 
 
 @final

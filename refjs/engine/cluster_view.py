@@ -17,7 +17,7 @@ from refjs.types.capability import Capability
 from refjs.types.config import Placement, StreamConfig
 
 if TYPE_CHECKING:
-    from refjs.engine.cluster_state import GroupView
+    from refjs.engine.cluster_state import ConsumerList, GroupView
     from refjs.replica.metadata_entries import AssignStream
     from refjs.types.records import GroupInfo, PeerInfo
 
@@ -77,11 +77,23 @@ class ClusterView(ABC):
         """Return whether all servers that hold a stream are offline (CLU-RD-004)."""
 
     @abstractmethod
+    def is_online(self, server: str) -> bool:
+        """Return whether a server is this one, or has been heard from recently."""
+
+    @abstractmethod
     def without_leader(self) -> bool:
         """Return whether the meta group has had no leader for long enough that clients should get an error.
 
         See CLU-MET-003 and CLU-MET-005.
         """
+
+    @abstractmethod
+    def knows_leader(self) -> bool:
+        """Return whether this server is in contact with a meta leader."""
+
+    @abstractmethod
+    def last_consumers(self, assignment: AssignStream) -> ConsumerList | None:
+        """Return the consumers that a stream's leader last reported, or None if there is no report (CLU-RD-004)."""
 
     @abstractmethod
     def ask(self, account: str, about: str, streams: list[str], callback: ReplyCallback) -> None:
@@ -108,8 +120,8 @@ class ClusterView(ABC):
         """Return an error if this deployment cannot support a consumer with ``replicas`` replicas."""
 
     @abstractmethod
-    def why_it_stays(self, assignment: AssignStream, wanted: StreamConfig) -> ApiError | None:
-        """Return an error if a stream cannot currently be moved or scaled as an update requires (CLU-CHG-003)."""
+    def check_servers(self, assignment: AssignStream, wanted: StreamConfig) -> ApiError | None:
+        """Return an error if there are no suitable servers, or too little room, for an update (CLU-CHG-008)."""
 
     @abstractmethod
     def peers_after(self, assignment: AssignStream, wanted: StreamConfig) -> list[str]:
@@ -173,8 +185,17 @@ class SingleServer(ClusterView):
     def all_offline(self, assignment: AssignStream) -> bool:
         return True
 
+    def is_online(self, server: str) -> bool:
+        return False
+
     def without_leader(self) -> bool:
         return True
+
+    def knows_leader(self) -> bool:
+        return False
+
+    def last_consumers(self, assignment: AssignStream) -> None:
+        return None
 
     def ask(self, account: str, about: str, streams: list[str], callback: ReplyCallback) -> None:
         callback({})
@@ -194,7 +215,7 @@ class SingleServer(ClusterView):
     def check_replicas(self, replicas: int) -> ApiError | None:
         return table.STREAM_REPLICAS_NOT_SUPPORTED if replicas > 1 else None
 
-    def why_it_stays(self, assignment: AssignStream, wanted: StreamConfig) -> None:
+    def check_servers(self, assignment: AssignStream, wanted: StreamConfig) -> None:
         return None
 
     def peers_after(self, assignment: AssignStream, wanted: StreamConfig) -> list[str]:

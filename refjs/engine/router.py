@@ -205,6 +205,8 @@ class Distribution:
 
     def _send_to_peers(self) -> None:
         router = self._router
+        if router.withheld is self.message:
+            return
         message = self.message.sent_to(self.message.target)
         message.origin = None  # a local connection is meaningless on another server
         describe = router.describe_client
@@ -301,6 +303,8 @@ class Router:
         """The ``RouteTo.client`` of the routed message that is being delivered."""
         self.describe_client: Callable[[str, Message], str] | None = None
         """Returns the client details that another server needs for the advisory about an API request."""
+        self.withheld: Message | None = None
+        """The latest message that ``withhold`` has kept from the other servers."""
         self.observer: Observer | None = None
         """The receiver of reports about what the server does. Only a test server has an observer."""
 
@@ -420,6 +424,19 @@ class Router:
         received = distribution.run(receivers.route)
         trace.leave_import()
         return received
+
+    def withhold(self, message: Message) -> bool:
+        """Keep the message that a service is receiving from the other servers, unless they have their own copies.
+
+        Return whether no other server gets the message.
+        """
+        origin = message.origin
+        is_first = (
+            not origin.is_hub if isinstance(origin, LeafOrigin) else origin is not None or self.requester is not None
+        )
+        if is_first and not self._depth:
+            self.withheld = message
+        return self.withheld is message
 
     def receive_routed(self, account: Account, routed: RouteTo) -> None:
         """Deliver a message from another server to local subscribers and to one member of each listed queue group."""

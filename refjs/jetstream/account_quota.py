@@ -125,6 +125,16 @@ class AccountQuota:
             return self.check_reserved(config, with_proposed=with_proposed)
         return refused
 
+    def check_update(self, config: StreamConfig) -> ApiError | None:
+        """Return an error if the limits do not allow an update. Scaling changes the tier (CLU-CHG-008)."""
+        replicas = config.num_replicas
+        if self._tiers and replicas != self.assigned.configs[config.name].num_replicas:
+            if tier_name(replicas) not in self._tiers:
+                return table.NO_LIMITS
+            if 0 < self._limits_of(replicas).max_streams <= self.assigned.counts.get(replicas, 0):
+                return table.MAXIMUM_STREAMS_LIMIT
+        return self.check_reserved(config)
+
     def check_stream(self, config: StreamConfig) -> ApiError | None:
         """Return an error if a stream configuration violates one of the account's per-stream limits."""
         return self.check_size(config) or self._check_consumers(config)

@@ -371,6 +371,7 @@ class Raft:
         state.now = now
         if state.members.lowered and not state.leader:
             state.election_at = now
+        advance_commit(state)
 
     def give_up(self, voters: Peers) -> None:
         """Record which ``voters`` an operator has permanently removed, replacing the previous list.

@@ -154,6 +154,23 @@ class AssignStream:
         origin = [] if self.move is None else self.move.origin
         return self.peers + [peer for peer in origin if peer not in self.peers]
 
+    def is_kept_by(self, server: str, newest: int) -> bool:
+        """Return whether a server keeps its replica. ``newest`` is the latest revision that the replica has seen.
+
+        A restarted server replays old assignments, which must not remove a replica that a later one has placed.
+        """
+        return server in self.holders() or newest > self.revision
+
+    def is_founded_by(self, server: str, placed_in: int, *, has_left: bool) -> bool:
+        """Return whether a server is a founding member of the stream's Raft group, rather than joining later.
+
+        ``placed_in`` is the revision that placed the server's replica. After a restart, a server may replay old
+        metadata that lists it as a founding member of a group that it has since left. It must rejoin as a new member,
+        because the other members may have voted and stored entries in the meantime.
+        """
+        joins = placed_in > self.revision or has_left or (self.move is not None and server not in self.move.origin)
+        return server in self.initial_members and not joins
+
 
 @final
 class ReassignStream:
@@ -195,6 +212,14 @@ class ReassignStream:
 
         A conditional change is ignored if the stream's assignment has a different revision by the time it is applied.
         """
+
+    def means(self, known: AssignStream) -> bool:
+        """Return whether this entry is about ``known``, and not about a deleted stream with the same name."""
+        return self.group == known.group
+
+    def is_stale(self, known: AssignStream) -> bool:
+        """Return whether this entry would undo a newer change to the assignment ``known``."""
+        return self.basis not in (0, known.revision)
 
     def applied_to(self, known: AssignStream) -> AssignStream:
         """Return the stream assignment that results from applying this entry to the assignment ``known``."""

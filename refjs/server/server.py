@@ -547,7 +547,7 @@ class Server:
             me = ServerId(self.name)
             member = Node(
                 options,
-                ClusterOptions(me, [me], joins=True, window=_WINDOW),
+                ClusterOptions(me, [me], joins=True, window=_WINDOW, routes_time_out=True),
                 disk=self._disk if self._disk is not None else MemoryDisk(),
                 now=now,
                 seed=seed,

@@ -268,8 +268,8 @@
 
 - name: rule 53
   module: refjs.jetstream.api.stream_api
-  sound: is_taken = known is not None and known.config != encode_config(config)
-  faulty: is_taken = known is not None
+  sound: 'if known is not None and known.config != encode_config(config):'
+  faulty: 'if known is not None:'
 
 - name: rule 54
   module: refjs.jetstream.api.stream_api

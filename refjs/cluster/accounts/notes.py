@@ -14,6 +14,7 @@ USAGE: Final = 1
 CLAIMS_DIGEST: Final = 2
 CLAIMS_RECORD: Final = 3
 RESPONDER: Final = 4
+CONSUMERS: Final = 5
 """The topics of notes. A server ignores a note whose topic it does not know."""
 
 

@@ -5,12 +5,14 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, final
 
 from refjs.broker.broker import Broker
+from refjs.cluster.accounts.consumer_lists import ConsumerLists
 from refjs.cluster.accounts.notes import NoteReceiver, Notes
 from refjs.cluster.accounts.responders import RemoteResponders
 from refjs.cluster.accounts.usage import ClusterUsage
 from refjs.cluster.events import SendPeer
 from refjs.cluster.messages import AccountNote, InterestSnapshot, InterestUpdate, PeerMessage
 from refjs.cluster.roster import Roster
+from refjs.engine.cluster_state import ConsumerList
 from refjs.storage.codec import CorruptData, Reader
 from refjs.types.capability import Capability
 from refjs.types.log_line import Level
@@ -24,14 +26,17 @@ if TYPE_CHECKING:
 class SharedAccounts:
     """Tracks which servers can exchange notes, and passes their notes to the components."""
 
-    def __init__(self, broker: Broker, roster: Roster, outgoing: list[SendPeer]) -> None:
+    def __init__(
+        self, broker: Broker, roster: Roster, outgoing: list[SendPeer], lists: dict[str, ConsumerList]
+    ) -> None:
         self._broker = broker
         self._roster = roster
         self._claimed = claimed = broker.identities.claimed
         self._notes = notes = Notes(roster.me, outgoing)
         self.usage = ClusterUsage(notes, broker)
         responders = RemoteResponders(notes, broker.engine, broker.sharing.answers)
-        self._receivers: list[NoteReceiver] = [self.usage, responders]
+        self.consumer_lists = ConsumerLists(notes, broker, lists)
+        self._receivers: list[NoteReceiver] = [self.usage, responders, self.consumer_lists]
         self._sync: ClaimSync | None = None
         broker.accounts.watch(self.usage)
         broker.accounts.watch(responders)
@@ -86,5 +91,6 @@ class SharedAccounts:
             self.lost(peer)
         self.load_stream_owners()
         self.usage.tick()
+        self.consumer_lists.send_changes()
         if self._sync is not None:
             self._sync.tick(now)

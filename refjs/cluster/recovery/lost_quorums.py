@@ -57,6 +57,8 @@ class LostQuorums:
             group.lacks_quorum = is_lost and not is_left_out
             if is_lost:
                 last = reported.get(group.name)
+                if last is None:
+                    _apply_known_commits(group)
                 if last is None or now - last >= TIMEOUT:
                     self._report_lost_quorum(group, jetstream, again=last is not None)
                     last = now
@@ -75,6 +77,14 @@ class LostQuorums:
             host.leader_advisories().lost_quorum(again=again)
         elif group.name == META and not again:
             self._logs.log(Level.WARN, _ALONE)
+
+
+def _apply_known_commits(group: Group) -> None:
+    """Apply the entries that a replica had applied before it restarted, so that it does not report an empty stream."""
+    raft = group.raft
+    if group.body_store is not None and group.health is ReplicaHealth.WHOLE and raft.commit < raft.last_index:
+        group.learn_commit_from_journal()
+        group.touch()
 
 
 def _is_lost(group: Group, now: Nanos) -> bool:

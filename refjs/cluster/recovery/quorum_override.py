@@ -3,7 +3,8 @@
 An operator lowers the meta group's quorum with ``META.RESCUE``. The lowered quorum lasts five minutes, and the operator
 must remove the lost servers from the cluster within that time. A stream lowers its own quorum automatically if a
 majority of its servers was removed from the cluster. An election among servers with empty logs normally needs every
-vote, but it does not wait for removed servers.
+vote, but it does not wait for removed servers. One of two replicas continues alone if the stream has lost its quorum
+and an operator has taken it off the other server (CLU-CHG-011).
 """
 
 from __future__ import annotations
@@ -11,8 +12,11 @@ from __future__ import annotations
 from typing import Final, final
 
 from refjs.cluster.group import Group
-from refjs.cluster.logs import META, ClusterLogs
+from refjs.cluster.logs import META, ClusterLogs, last_revision
+from refjs.cluster.membership_change import may_go_alone
+from refjs.cluster.replica_health import ReplicaHealth
 from refjs.engine.engine import Engine
+from refjs.jetstream.api.jetstream import JetStream
 from refjs.types.log_line import Level
 from refjs.types.units import MINUTE, Nanos
 
@@ -34,7 +38,7 @@ class QuorumOverride:
         self._logs = logs
         self._engine = engine
 
-    def look_after(self, now: Nanos) -> None:
+    def look_after(self, jetstream: JetStream, now: Nanos) -> None:
         """Restore the meta group's quorum if the operator's override has expired.
 
         Also lower the quorum of each stream that has lost its majority because servers were removed from the cluster.
@@ -50,11 +54,15 @@ class QuorumOverride:
             members = meta.raft.members.everybody()
             for group in self._logs.groups.values():
                 if group.wanted:
-                    known: set[str] = {*members, *group.wanted}
+                    # A removed server is ignored, so there is no need to wait until the quorum counts as lost.
+                    is_stuck = group.is_leaderless() or any(peer not in members for peer in group.raft.peers)
+                    group.is_alone = (group.is_alone or is_stuck) and _may_go_alone(group, jetstream)
+                    known: set[str] = {*(() if group.is_alone else members), *group.wanted}
                     group.raft.give_up(tuple([peer for peer in group.raft.peers if peer not in known]))
-                    if group.is_leaderless():
+                    if group.is_leaderless() or group.is_alone:
                         self._go_on(group, known, now)
                 else:
+                    group.is_alone = False
                     group.raft.give_up(())
 
     def _go_on(self, group: Group, known: set[str], now: Nanos) -> None:
@@ -66,3 +74,13 @@ class QuorumOverride:
             self._engine.log(Level.WARN, f"JetStream group {group.name} continues without removed servers: {gone}")
             raft.lower_quorum(len(left) // 2 + 1, now)
             group.touch()
+
+
+def _may_go_alone(group: Group, jetstream: JetStream) -> bool:
+    raft, host = group.raft, jetstream.host_of(group.name)
+    if host is None or group.health is not ReplicaHealth.WHOLE:
+        return False
+    adopted = max(host.replica.revision, last_revision(group))
+    return may_go_alone(
+        raft.members, raft.me, group.wanted, revision=group.revision, settled=group.settled, adopted=adopted
+    )

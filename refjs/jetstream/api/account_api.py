@@ -40,7 +40,9 @@ class AccountApi:
         info.tiers = {name: AccountInfo(limits=limits) for name, limits in streams.quota.shown_tiers().items()}
         counts_replicas = self._engine.profile.reports_reserved_replicas and not info.tiers
         for name, config in streams.configs.items():
-            usage = read_usage(known[name]) if name in known else AccountUsage(0, 0)
+            usage = read_usage(known[name]) if name in known else self._last_usage(name)
+            if not self._engine.cluster_view.is_standalone:
+                usage.size *= len(streams.assignments[name].peers)
             _count(info, config, usage, config.num_replicas if counts_replicas else 1)
             tier = info.tiers.get(tier_name(config.num_replicas))
             if tier is not None:
@@ -48,13 +50,18 @@ class AccountApi:
                 tier.streams += 1
         request.answer(answers.account_info(info, self._engine.profile))
 
+    def _last_usage(self, name: str) -> AccountUsage:
+        """Return the usage that was last reported for a stream whose servers do not respond."""
+        consumers = self._engine.cluster_view.last_consumers(self._streams.assignments[name])
+        return AccountUsage(self._streams.account.remote.stream_bytes.get(name, 0), len(consumers or ()))
+
 
 def _count(info: AccountInfo, config: StreamConfig, usage: AccountUsage, reservations: int) -> None:
-    """Add a stream's usage to the totals, with its bytes once per replica and ``max_bytes`` ``reservations`` times."""
+    """Add a stream's usage on all its servers to the totals, and reserve ``max_bytes`` ``reservations`` times."""
     info.consumers += usage.consumers
     if config.storage is StorageKind.MEMORY:
-        info.memory += usage.size * config.num_replicas
+        info.memory += usage.size
         info.reserved_memory += max(config.max_bytes, 0) * reservations
     else:
-        info.storage += usage.size * config.num_replicas
+        info.storage += usage.size
         info.reserved_storage += max(config.max_bytes, 0) * reservations

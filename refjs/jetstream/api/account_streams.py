@@ -132,6 +132,10 @@ class AccountStreams:
         colliding = (self._captured.patterns_colliding(subject.encode()) for subject in config.subjects)
         return any(pattern not in ours for patterns in colliding for pattern in patterns)
 
+    def captures(self, pattern: bytes) -> bool:
+        """Return whether ``pattern`` is one of the subjects of a stream."""
+        return pattern in self._captured.patterns_colliding(pattern)
+
     def names(self, subject: str) -> list[str]:
         """Return the sorted names of the streams whose subjects overlap with ``subject`` (STR-INF-012).
 

@@ -194,12 +194,18 @@ class ApiService:
 
     def receive(self, message: Message) -> bool:
         """Dispatch a message on ``$JS.API.>`` to its handler if this server is responsible for replying."""
+        return self._dispatch(message, was_queued=False)
+
+    def _resume(self, message: Message) -> bool:
+        return self._dispatch(message, was_queued=True)
+
+    def _dispatch(self, message: Message, *, was_queued: bool) -> bool:
         subject = message.subject
         if subject.startswith(_UNSERVED):
             return self._hears_all
         if not self._enabled and self._is_borrowed():
             return False
-        if self._streams.request_order.holds(self._engine.router, message, self.receive):
+        if self._streams.request_order.holds(self._engine.router, message, self._resume):
             return True
         tokens = subject.decode("utf-8", "replace").split(".")[_PREFIX_TOKENS:]
         if self._streams.account is self._engine.accounts.system and tokens != ["INFO"]:
@@ -215,12 +221,18 @@ class ApiService:
                 return True
         for endpoint in self._for_stream:
             if _fits(endpoint, tokens):
-                stream = tokens[len(endpoint.words)]
-                if self._request_owner.answers_for(stream):
-                    refusal = self._request_owner.why_unable(".".join(endpoint.words), stream, tokens[-1])
-                    self._serve(endpoint, tokens, message, refusal)
-                return True
+                self._serve_for_stream(endpoint, tokens, message, was_queued=was_queued)
+                break
         return True
+
+    def _serve_for_stream(self, endpoint: _Endpoint, tokens: list[str], message: Message, *, was_queued: bool) -> None:
+        """Serve a request about one stream if this server must reply. A queued request has already been routed."""
+        owner, words, stream = self._request_owner, ".".join(endpoint.words), tokens[len(endpoint.words)]
+        refusal = None if was_queued else owner.why_withheld(words, stream)
+        if refusal is not None and self._engine.router.withhold(message):
+            self._serve(endpoint, tokens, message, refusal)
+        elif owner.answers_for(stream):
+            self._serve(endpoint, tokens, message, owner.why_unable(words, stream, tokens[-1]))
 
     def _refuse_system(self, tokens: list[str], message: Message) -> bool:
         """Reject a system account request unless it is a cluster administration request (STR-API-003, STR-API-013)."""

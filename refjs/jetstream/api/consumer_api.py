@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Final, final
+from typing import Final, TypeAlias, final
 
 from refjs.api_json import answers
 from refjs.api_json.consumer_requests import (
@@ -21,6 +21,7 @@ from refjs.consumer.entries import Reset
 from refjs.engine.engine import Engine
 from refjs.errors import table
 from refjs.errors.table import ApiError
+from refjs.jetstream.api import offline_consumers
 from refjs.jetstream.api.account_streams import AccountStreams
 from refjs.jetstream.api.paging import LIST_PAGE, NAMES_PAGE, page_of
 from refjs.jetstream.api.request import ApiRequest
@@ -36,6 +37,9 @@ from refjs.types.profile import Profile
 
 _EPHEMERAL_NAME: Final = 8
 _UNLIMITED: Final = 1 << 30
+
+_Names: TypeAlias = list[str]
+"""Inside ``ConsumerApi``, the name ``list`` refers to a method."""
 
 
 @final
@@ -229,11 +233,20 @@ class ConsumerApi:
         if isinstance(offset, ApiError):
             request.refuse(offset)
             return
-        stream = request.find_stream()
-        if stream is None:
-            return
-        page, shown = page_of(_listed(stream), offset, NAMES_PAGE)
-        request.answer(answers.consumer_names(page, shown))
+        names = self._find_names(request)
+        if names is not None:
+            page, shown = page_of(names, offset, NAMES_PAGE)
+            request.answer(answers.consumer_names(page, shown))
+
+    def _find_names(self, request: ApiRequest) -> _Names | None:
+        """Return the sorted names of a stream's consumers, or reply with "stream not found" and return None."""
+        stream = self._streams.hosts.get(request.tokens[0])
+        if stream is not None and stream.leading:
+            return _listed(stream)
+        names = offline_consumers.find_names(self._engine, self._streams, request.tokens[0])
+        if names is None:
+            request.refuse(table.STREAM_NOT_FOUND)
+        return names
 
     def list(self, request: ApiRequest) -> None:
         """Reply with one page of consumer infos (CON-API-015)."""
@@ -241,11 +254,15 @@ class ConsumerApi:
         if isinstance(offset, ApiError):
             request.refuse(offset)
             return
-        stream = request.find_stream()
-        if stream is None:
+        names, stream = self._find_names(request), self._streams.hosts.get(request.tokens[0])
+        if names is None:
             return
-        page, shown = page_of(_listed(stream), offset, LIST_PAGE)
-        request.answer(answers.consumer_list(page, [stream.consumers[name].info() for name in shown]))
+        page, shown = page_of(names, offset, LIST_PAGE)
+        if stream is not None and stream.leading:
+            request.answer(answers.consumer_list(page, [stream.consumers[name].info() for name in shown]))
+        else:
+            infos = offline_consumers.describe(self._engine, self._streams, request.tokens[0], shown)
+            request.answer(answers.consumer_list(page, infos, shown))
 
     def info(self, request: ApiRequest) -> None:
         """Reply with a consumer's configuration and state (CON-API-012)."""

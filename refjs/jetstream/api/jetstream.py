@@ -379,9 +379,9 @@ class JetStream(AccountWatcher):
 
         The caller checks separately whether the new subjects overlap with another stream.
         """
-        if known is None or known.group != entry.group:
+        if known is None or not entry.means(known):
             return table.STREAM_NOT_FOUND
-        if entry.basis not in (0, known.revision):  # The entry is stale and would undo a newer change.
+        if entry.is_stale(known):
             return table.STREAM_RECONFIGURE_IN_PROGRESS
         if not entry.update:
             return table.STREAM_NAME_EXIST if known.config != entry.config else None
@@ -546,9 +546,10 @@ class JetStream(AccountWatcher):
         return self._quota.free_space({kind: sum(each.total(kind) for each in hosted) for kind in StorageKind})
 
     def know(self, account: str, about: str) -> list[tuple[str, bytes]]:
-        """Answer the metadata leader's query ``about`` for each stream of ``account`` that this server leads."""
+        """Answer the metadata leader's query ``about`` for ``account``'s streams that have no other leader."""
         streams = self.streams.get(account)
-        led = [] if streams is None else [host for host in streams.hosts.values() if host.leading]
+        hosts, view = [] if streams is None else streams.hosts.values(), self._engine.cluster_view
+        led = [host for host in hosts if host.leading or (host.replica.revision and view.leaderless(host.assignment))]
         from refjs.jetstream.api import leader_info
 
         return [(host.name, leader_info.of(host, about)) for host in led]

@@ -3,19 +3,28 @@
 Normally the stream leader replies to a request about a stream. If a stream has lost its quorum, the remaining replicas
 answer STREAM.INFO and reject all other requests. If all replicas are offline or the stream does not exist, the metadata
 leader replies with an error.
+
+Every server gets a copy of a request, and a server that seems offline may act on its copy later. A request that would
+change an offline stream is therefore refused by the client's own server, which then does not route it (CLU-RD-006).
 """
 
 from __future__ import annotations
 
-from typing import Final, final
+from typing import TYPE_CHECKING, Final, final
 
 from refjs.engine.engine import Engine
 from refjs.errors import table
 from refjs.errors.table import ApiError
+from refjs.jetstream.api import offline_consumers
 from refjs.jetstream.api.account_streams import AccountStreams
 from refjs.jetstream.api.metadata_log import MetadataLog
 
+if TYPE_CHECKING:
+    from refjs.jetstream.streams.stream_host import StreamHost
+
 _SHOWN: Final = "STREAM.INFO"
+_LISTS: Final = ("CONSUMER.NAMES", "CONSUMER.LIST")
+_READS: Final = (_SHOWN, "STREAM.MSG.GET", "CONSUMER.INFO", *_LISTS)
 _LOOKED_UP_FIRST: Final = ("STREAM.INFO", "STREAM.PURGE", "STREAM.MSG.GET", "STREAM.MSG.DELETE", "CONSUMER.UNPIN")
 """The requests for which a cluster reports a missing stream before it reads the body."""
 _GONE: Final = {"CONSUMER.INFO": table.CONSUMER_OFFLINE, "CONSUMER.CREATE": table.INSUFFICIENT_RESOURCES}
@@ -38,9 +47,24 @@ class RequestOwner:
             return True
         known = self._streams.assignments.get(stream)
         if known is not None and host is not None:
+            if self._is_joining(host):  # It has no messages yet, so it leaves the reply to any server that has.
+                origin = [] if known.move is None else known.move.origin
+                return cluster_view.leaderless(known) and not any(cluster_view.is_online(each) for each in origin)
             return cluster_view.leaderless(known) or self._answers_for_unusable(stream)
         speaks_for_all = self._meta.leads() or cluster_view.without_leader()
         return speaks_for_all and (known is None or cluster_view.all_offline(known))
+
+    def why_withheld(self, words: str, stream: str) -> ApiError | None:
+        """Return the error for a request that would change an offline stream, or None for any other request."""
+        view, known = self._engine.cluster_view, self._streams.assignments.get(stream)
+        if words in _READS or known is None or not view.knows_leader() or not view.all_offline(known):
+            return None
+        return _why_offline(words)
+
+    def _is_joining(self, host: StreamHost) -> bool:
+        """Return whether a stream is moving to this server, which has not received anything yet."""
+        move = host.assignment.move
+        return move is not None and not host.replica.revision and self._engine.options.server_name not in move.origin
 
     def _answers_for_unusable(self, stream: str) -> bool:
         """Return whether this server is the leader or only replica of a stream that it cannot serve (STR-INF-015)."""
@@ -55,6 +79,8 @@ class RequestOwner:
         request.
         """
         host = self._streams.hosts.get(stream)
+        if words in _LISTS and (host is None or not host.leading) and self._can_list(stream):
+            return None
         if host is None:
             return self._why_not_here(words, stream)
         lacking = self._streams.offline_consumers.get((stream, last))
@@ -64,17 +90,29 @@ class RequestOwner:
             # A stream does not exist for clients until its restore completes (STR-RST-004).
             return None if host.restoring is None else table.STREAM_NOT_FOUND
         reason = self._streams.offline.get(stream)
+        if reason is None and self._is_joining(host):
+            return _why_offline(words) if words in _READS else table.CLUSTER_NOT_AVAIL
         if reason is None and not self._engine.cluster_view.damaged(host.assignment):
             return None if words == _SHOWN else table.CLUSTER_NOT_AVAIL
         return table.STREAM_OFFLINE_REASON.filled(reason or "its log is damaged")
+
+    def _can_list(self, stream: str) -> bool:
+        """Return whether this server can list the consumers of a stream that has no leader."""
+        if stream in self._streams.offline or not self._engine.cluster_view.knows_leader():
+            return False
+        return offline_consumers.find_names(self._engine, self._streams, stream) is not None
 
     def _why_not_here(self, words: str, stream: str) -> ApiError | None:
         if not self._meta.leads():
             return table.CLUSTER_NOT_AVAIL
         if stream in self._streams.assignments:
-            return _GONE.get(words, table.STREAM_OFFLINE)
+            return _why_offline(words) if words in _READS else table.CLUSTER_NOT_AVAIL
         return (
             table.STREAM_NOT_FOUND
             if words in _LOOKED_UP_FIRST and not self._engine.cluster_view.is_standalone
             else None
         )
+
+
+def _why_offline(words: str) -> ApiError:
+    return _GONE.get(words, table.STREAM_OFFLINE)

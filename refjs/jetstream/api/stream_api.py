@@ -26,6 +26,7 @@ from refjs.jetstream.api.leader_info import ITEM, beyond, gather
 from refjs.jetstream.api.metadata_log import MetadataLog
 from refjs.jetstream.api.paging import LIST_PAGE, NAMES_PAGE, page_of
 from refjs.jetstream.api.request import ApiRequest
+from refjs.jetstream.api.stream_moves import why_it_stays
 from refjs.jetstream.api.subject_counts import SubjectCounts
 from refjs.jetstream.disk_space import can_erase
 from refjs.jetstream.streams.incremental import purge
@@ -63,24 +64,25 @@ class StreamApi:
             request.refuse(config)
             return
         known = self._streams.assignments.get(config.name)
-        is_taken = known is not None and known.config != encode_config(config)
-        refused = self._streams.quota.check_new(config, with_proposed=True)
-        if (
-            not self._engine.cluster_view.is_standalone
-        ):  # A cluster makes the same checks in another order (STR-CRT-004).
-            refused = self._streams.quota.check_stream(config) or (None if is_taken else refused)
-        if refused is not None:
-            request.refuse(refused)
-        elif is_taken:
-            request.refuse(table.STREAM_NAME_EXIST)
-        elif reason := self._streams.offline.get(config.name):
-            request.refuse(table.STREAM_OFFLINE_REASON.filled(reason))
-        elif refused := check_filters(config):
-            request.refuse(refused)
-        elif known is None and self._streams.overlaps(config):
-            request.refuse(table.STREAM_SUBJECT_OVERLAP)
-        else:
+        refused = self._check_create(config, known)
+        if refused is None:
             self._assign(request, config, known)
+        else:
+            request.refuse(refused)
+
+    def _check_create(self, config: StreamConfig, known: AssignStream | None) -> ApiError | None:
+        """Return why a stream cannot be created. A cluster checks the account's limits later (STR-CRT-004)."""
+        quota, is_standalone = self._streams.quota, self._engine.cluster_view.is_standalone
+        limited = quota.check_new(config, with_proposed=True)
+        refused = (self._check_peers(config) or limited) if is_standalone else quota.check_stream(config)
+        if refused is not None:
+            return refused
+        if known is not None and known.config != encode_config(config):
+            return table.STREAM_NAME_EXIST
+        if reason := self._streams.offline.get(config.name):
+            return table.STREAM_OFFLINE_REASON.filled(reason)
+        overlap = table.STREAM_SUBJECT_OVERLAP if known is None and self._streams.overlaps(config) else None
+        return check_filters(config) or overlap or limited or (self._check_peers(config) if known is None else None)
 
     def update(self, request: ApiRequest, violators: bytes | None = None) -> None:
         """Update a stream's configuration after any earlier change to the stream has been applied (STR-UPD).
@@ -97,7 +99,9 @@ class StreamApi:
             request.refuse(config)
         elif reason := self._streams.offline.get(config.name):
             request.refuse(table.STREAM_OFFLINE_REASON.filled(reason))
-        elif refused := self._streams.quota.check_reserved(config):
+        elif refused := why_it_stays(
+            self._streams.assignments[config.name], config
+        ) or self._streams.quota.check_update(config):
             request.refuse(refused)
         elif violators is None and config.consumer_limits != ConsumerLimits():
             self._ask_for_violators(request, config)
@@ -105,6 +109,8 @@ class StreamApi:
             request.refuse(table.STREAM_UPDATE.filled(f"change to limits violates consumers: {violators.decode()}"))
         elif self._streams.overlaps(config):
             request.refuse(table.STREAM_SUBJECT_OVERLAP)
+        elif refused := self._engine.cluster_view.check_servers(self._streams.assignments[config.name], config):
+            request.refuse(refused)
         else:
             self._assign(request, config, self._streams.assignments[config.name])
 
@@ -129,7 +135,7 @@ class StreamApi:
             if refused is None and self._engine.cluster_view.is_standalone:
                 return self._streams.quota.check_capacity(asked.config) or config
             return config
-        return self._streams.quota.check_window(config, asked.config) or self._check_peers(config) or config
+        return self._streams.quota.check_window(config, asked.config) or config
 
     def _read_update(self, request: ApiRequest) -> StreamConfig | ApiError:
         """Decode and validate the configuration in a STREAM.UPDATE request (STR-UPD-001)."""
@@ -148,15 +154,16 @@ class StreamApi:
         refused = quota.check_window(config, asked.config) or quota.check_stream(config)
         if refused is not None:
             return refused
-        known = self._streams.configs[name]
-        moving = self._engine.cluster_view.why_it_stays(self._streams.assignments[name], config)
-        refused = moving or self._check_peers(config) or check_filters(config)
-        return refused or rules.with_update(known, config, profile)
+        view = self._engine.cluster_view
+        if view.is_standalone:
+            refused = self._check_peers(config)
+        elif view.all_offline(self._streams.assignments[name]):  # No stream leader could respond to the update.
+            refused = table.STREAM_OFFLINE
+        return refused or check_filters(config) or rules.with_update(self._streams.configs[name], config, profile)
 
     def _check_peers(self, config: StreamConfig) -> ApiError | None:
         """Return an error if there are too few suitable servers for the requested number of replicas."""
-        known = self._streams.assignments.get(config.name)
-        chosen = self._engine.logs.choose(config, [] if known is None else known.peers)
+        chosen = self._engine.logs.choose(config, [])
         return chosen if isinstance(chosen, ApiError) else None
 
     def _assign(self, request: ApiRequest, config: StreamConfig, known: AssignStream | None) -> None:
@@ -235,10 +242,10 @@ class StreamApi:
         def on_leader_reply(known: dict[str, bytes]) -> None:
             offline = {name: reason for name, reason in self._streams.offline.items() if name in names}
             missing = [name for name in names if name not in known or name in offline]
-            described = {name: self._describe_offline(name) for name in missing} | {
-                name: item for name, item in known.items() if name not in missing
-            }
-            items = [described[name] for name in names if described[name]]
+            absent = set(missing)
+            items = [
+                item for name in names if (item := self._describe_offline(name) if name in absent else known[name])
+            ]
             request.answer(answers.stream_list(items, page, missing, offline))
 
         gather(self._engine, self._streams, ITEM, names, on_leader_reply)

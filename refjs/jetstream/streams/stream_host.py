@@ -274,7 +274,7 @@ class StreamHost(SweptStream):
         if self.leading and self.restoring is None:
             self._keep_up()
         elif self.replica.revision >= assignment.revision:
-            self._pending_answers.flush(leading=self.leading)
+            self._pending_answers.flush(leading=self.leading or self.engine.cluster_view.leaderless(assignment))
 
     # -- proposing ----------------------------------------------------------------------------------------------
 

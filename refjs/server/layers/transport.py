@@ -11,10 +11,12 @@ from __future__ import annotations
 
 import asyncio
 from abc import abstractmethod
-from typing import Protocol, runtime_checkable
+from typing import Protocol, TypeVar, runtime_checkable
 
 from refjs.account.connection_kind import TlsState
 from refjs.types.log_line import Level
+
+_T = TypeVar("_T")
 
 
 @runtime_checkable
@@ -31,7 +33,7 @@ class Transport(Protocol):
     def get_write_buffer_size(self) -> int:
         """Return the number of bytes in the write buffer."""
 
-    def get_extra_info(self, name: str, default: tuple[str, int]) -> tuple[str, int]:
+    def get_extra_info(self, name: str, default: _T) -> _T:
         """Return information about the connection, such as the peer address."""
 
     def pause_reading(self) -> None:
@@ -99,7 +101,7 @@ class Layer(asyncio.Protocol):
         """Return the number of bytes in the write buffer."""
         return self.lower.get_write_buffer_size()
 
-    def get_extra_info(self, name: str, default: tuple[str, int]) -> tuple[str, int]:
+    def get_extra_info(self, name: str, default: _T) -> _T:
         """Return information about the connection, such as the peer address."""
         return self.lower.get_extra_info(name, default)
 

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import socket
+import sys
 from abc import abstractmethod
+from contextlib import suppress
 from typing import Final, Protocol, assert_never, final
 
 from refjs.account.connection_kind import TlsState
@@ -33,6 +36,8 @@ from refjs.types.units import Nanos
 DUPLICATE: Final = "Duplicate Route"
 _CONGESTED_BYTES: Final = (3, 4)
 _ANSWER_SECONDS: Final = 5.0
+_RETRANSMITS: Final = 2
+"""The offset in Linux's ``tcp_info`` of the number of times that the oldest segment has been sent again."""
 
 
 class RouteCluster(Host, Protocol):
@@ -194,6 +199,15 @@ class RouteConnection(SocketConnection):
         """Send a PING to the peer."""
         self.pinged = self._cluster.now()
         self.send(frames.PING)
+
+    def is_acknowledged(self) -> bool:
+        """Return whether the peer's operating system is known to acknowledge what it is sent. Only Linux tells."""
+        sock: socket.socket | None = self._transport.get_extra_info("socket", None)
+        if sys.platform == "linux":
+            with suppress(OSError):
+                info = b"" if sock is None else sock.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _RETRANSMITS + 1)
+                return info[_RETRANSMITS:] == b"\0"
+        return False
 
     def cut(self, reason: str) -> None:
         """Abort the connection without flushing the write buffer."""

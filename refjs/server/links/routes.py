@@ -47,6 +47,8 @@ from refjs.types.units import SECOND, ConnId, Nanos, ServerId
 
 _PING_INTERVAL: Final[Nanos] = 2 * SECOND
 _PING_MAX: Final = 2
+_STANDSTILL_MAX: Final[Nanos] = 30 * SECOND
+"""How long a route stays open by default if the peer is silent, but its operating system still acknowledges data."""
 _REPEATED: Final[Nanos] = 60 * SECOND
 _FIRST_ATTEMPTS_SECONDS: Final = 0.5
 """How long a starting server waits for its first route attempts. Most clients wait two seconds for INFO."""
@@ -518,8 +520,10 @@ class Routes:
         """Ping every peer, and close the routes to peers that have stopped responding."""
         interval = self._config.ping_interval or _PING_INTERVAL
         allowed = interval * ((self._config.ping_max or _PING_MAX) + 1)
+        is_default = not (self._config.ping_interval or self._config.ping_max)
         for route in list(self._links.values()):
-            if self.now() - route.heard > allowed:
+            silence = self.now() - route.heard
+            if silence > allowed and not (is_default and silence <= _STANDSTILL_MAX and route.is_acknowledged()):
                 route.log(Level.INFO, "Stale Client Connection - Closing")
                 route.cut("Stale Connection")
             else:

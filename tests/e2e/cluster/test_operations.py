@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 import json
 import signal
+import sys
 import time
-from contextlib import closing
+from contextlib import closing, suppress
 from typing import Any, Final
 from urllib.error import HTTPError
 from urllib.request import urlopen
@@ -29,6 +30,12 @@ jetstream { domain: D }
 accounts { A { jetstream: on, users: [{user: a, password: a}] }, SYS { users: [{user: s, password: s}] } }
 system_account: SYS
 no_auth_user: a
+"""
+WIDENED: Final = """
+accounts {
+  A { users: [{user: a, password: a}], exports: [{stream: "deliver.>"}] }
+  B { users: [{user: b, password: b}], imports: [{stream: {account: A, subject: "deliver.X"}, to: "d.*"}] }
+}
 """
 SHARING: Final = """
 accounts {
@@ -200,3 +207,68 @@ async def test_a_route_that_first_leads_back_to_the_server_is_tried_again(kind: 
             await until(lambda: not targets and fetch_page(server, "routez")[1]["num_routes"] > 0, "a route", 15)
             await asyncio.sleep(0.3)  # nats-server opens further connections.
         await asyncio.gather(*copies, return_exceptions=True)
+
+
+@pytest.mark.req("CLU-RTE-007")
+@pytest.mark.slow
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells whether a silent peer acknowledges data")
+@coroutine
+async def test_a_server_that_stood_still_receives_the_messages_for_its_subscriber(kind: type[ServerProcess]) -> None:
+    """Twelve messages are published during twelve seconds."""
+    with ClusterProcesses(kind, 3) as cluster:
+        publisher, frozen = await connect(cluster.urls[:1]), cluster.servers["n2"]
+        await create_stream(publisher)
+        subscriber = await nats.connect(frozen.url, ping_interval=120)
+        subscription = await subscriber.subscribe("news")
+        await subscriber.flush()
+        await asyncio.sleep(1)
+        frozen.send_signal(signal.SIGSTOP)
+        try:
+            for number in range(12):
+                await publisher.publish("news", b"%d" % number)
+                await asyncio.sleep(1)
+        finally:
+            frozen.send_signal(signal.SIGCONT)
+        assert [int((await subscription.next_msg(5)).data) for _ in range(12)] == [*range(12)]
+        await subscriber.close()
+        await publisher.close()
+
+
+@pytest.mark.req("PRO-ACC-002")
+@pytest.mark.long
+@coroutine
+async def test_a_literal_subject_that_is_imported_with_a_wildcard_reaches_a_literal_subscriber(
+    kind: type[ServerProcess],
+) -> None:
+    """The subscriber is on the publisher's server, or on another one."""
+    with ClusterProcesses(kind, 2, jetstream=False, config=WIDENED) as cluster:
+        publisher = await nats.connect(cluster.urls[0], user="a", password="a")
+        for url in cluster.urls:
+            async with await nats.connect(url, user="b", password="b") as subscriber:
+                subscription = await subscriber.subscribe("d.X")
+                deadline = time.monotonic() + 10
+                while not subscription.pending_msgs and time.monotonic() < deadline:
+                    await publisher.publish("deliver.X", b"x")
+                    await asyncio.sleep(0.1)
+                assert subscription.pending_msgs
+        await publisher.close()
+
+
+@pytest.mark.req("CLU-MET-006", "CLU-DOM-001")
+@pytest.mark.long
+@coroutine
+async def test_a_system_user_on_a_hub_steps_down_the_meta_leader_of_a_domain(kind: type[ServerProcess]) -> None:
+    """The cluster connects its system account to the hub as a leaf node."""
+    (port,) = free_ports(1)
+    remote = f'leafnodes {{ remotes: [{{url: "nats://s:s@127.0.0.1:{port}", account: SYS}}] }}'
+    hub_config = (
+        DOMAIN.replace("domain: D", "domain: H") + f'leafnodes {{ listen: "127.0.0.1:{port}" }}\nserver_name: hub'
+    )
+    with kind(config=hub_config) as hub, ClusterProcesses(kind, 3, config=DOMAIN + remote):
+        system, deadline, response = await nats.connect(hub.url, user="s", password="s"), time.monotonic() + 30, {}
+        while "success" not in response and time.monotonic() < deadline:
+            await asyncio.sleep(0.3)
+            with suppress(Error):
+                response = json.loads((await system.request("$JS.D.API.META.LEADER.STEPDOWN", b"", 1)).data)
+        assert response.get("success")
+        await system.close()

@@ -1,0 +1,34 @@
+"""Lists the consumers of a stream that has no leader (CLU-RD-002, CLU-RD-004)."""
+
+from __future__ import annotations
+
+from refjs.engine.engine import Engine
+from refjs.jetstream.api.account_streams import AccountStreams
+from refjs.types.plain import decode_consumer_config
+from refjs.types.records import ConsumerInfo, SequenceInfo
+
+
+def find_names(engine: Engine, streams: AccountStreams, stream: str) -> list[str] | None:
+    """Return the sorted names of the consumers as far as this server knows them, or None if it does not."""
+    host, known = streams.hosts.get(stream), streams.assignments.get(stream)
+    if known is None or engine.cluster_view.is_standalone:
+        return None
+    if host is not None and host.replica.revision:  # A restarted replica applies nothing until it has a leader.
+        return sorted([name for name, each in host.replica.consumers.items() if not each.config.direct])
+    reported = engine.cluster_view.last_consumers(known)
+    return None if reported is None else sorted(reported)
+
+
+def describe(engine: Engine, streams: AccountStreams, stream: str, names: list[str]) -> list[ConsumerInfo]:
+    """Return an info with an empty state for each consumer if the stream is offline, and otherwise an empty list."""
+    view, known = engine.cluster_view, streams.assignments[stream]
+    reported, group, nothing = view.last_consumers(known), view.describe(known), SequenceInfo(0, 0)
+    if reported is None or not view.all_offline(known):
+        return []
+    infos: list[ConsumerInfo] = []
+    for name in names:
+        created, config = reported[name][0], decode_consumer_config(reported[name][1])
+        infos.append(
+            ConsumerInfo(stream, name, created, config, nothing, nothing, 0, 0, 0, 0, engine.now, cluster=group)
+        )
+    return infos

@@ -1,0 +1,204 @@
+"""What a cluster answers while servers are down or cut off, and that a refused request has no effect."""
+
+from __future__ import annotations
+
+import json
+from typing import Any
+
+import pytest
+
+from refjs.cluster.events import Retiring
+from refjs.cluster.messages import PeerMessage
+from refjs.engine.router import RouteTo
+from refjs.types.units import SECOND
+from tests.support.cluster_net import Client, ClusterNet, cluster
+
+STREAM = "/S-"
+
+
+def stocked(replicas: int, size: int = 3) -> tuple[ClusterNet, list[str], list[str]]:
+    """Return a cluster whose stream S has three messages and the consumer C, its servers, and the other servers."""
+    net = cluster(size=size)
+    client = net.connect("n1")
+    client.api("STREAM.CREATE.S", {"name": "S", "num_replicas": replicas})
+    client.api("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"durable_name": "C", "max_deliver": 7}})
+    assert [client.store("S", b"x")["seq"] for _ in range(3)] == [1, 2, 3]
+    net.run(12 * SECOND)
+    holders = sorted(net.groups(STREAM), key=lambda name: name != net.leader(STREAM))
+    others = [name for name in net.names if name not in holders]
+    net.crown((others or holders)[0])
+    return net, holders, others
+
+
+def hold_requests(net: ClusterNet, server: str) -> list[PeerMessage]:
+    """Cut a server off, and return the list that collects the client messages that its routes would buffer."""
+    held: list[PeerMessage] = []
+
+    def loses(source: str, target: str, message: PeerMessage) -> bool:
+        held.extend([message] if target == server and isinstance(message, RouteTo) else [])
+        return server in (source, target)
+
+    net.loses = loses
+    return held
+
+
+def release(net: ClusterNet, server: str, held: list[PeerMessage]) -> None:
+    net.loses = lambda *_: False
+    for message in held:
+        net.deliver(server, message)
+    net.run(20 * SECOND)
+
+
+def code_of(response: Any) -> int:  # noqa: ANN401 - JSON
+    return int(response["error"]["err_code"]) if response and "error" in response else 0
+
+
+def messages(client: Client) -> int:
+    return int(client.api("STREAM.INFO.S")["state"]["messages"])
+
+
+@pytest.mark.req("CLU-RD-006")
+@pytest.mark.parametrize("entry", [0, 1])
+@pytest.mark.parametrize("delay_ms", range(2_500, 8_001, 500))
+def test_a_purge_that_gets_stream_is_offline_never_takes_effect(entry: int, delay_ms: int) -> None:
+    """The purge is sent at any time around the moment at which the other servers give up the stream's server."""
+    net, (holder,), others = stocked(1)
+    client, held = net.connect(others[entry]), hold_requests(net, holder)
+    net.run(delay_ms * SECOND // 1000)
+    code = code_of(client.api("STREAM.PURGE.S", timeout=SECOND // 10))
+    release(net, holder, held)
+    assert code == 10118 or delay_ms < 6_000
+    assert code != 10118 or messages(client) == 3
+
+
+@pytest.mark.req("CLU-RD-006")
+def test_a_late_copy_of_a_served_request_is_dropped_by_a_server_that_has_become_the_leader() -> None:
+    """The copy of a purge waits on the route from the client's server, and must not purge later messages."""
+    net, (_, entry, late), _ = stocked(3)
+    client, held = net.connect(entry), list[PeerMessage]()
+
+    def loses(source: str, target: str, message: PeerMessage) -> bool:
+        held.extend([message] if (source, target) == (entry, late) and isinstance(message, RouteTo) else [])
+        return {source, target} == {entry, late}
+
+    net.crown(net.leader(STREAM))
+    net.loses = loses
+    assert client.api("STREAM.PURGE.S")["purged"] == 3
+    assert client.store("S", b"new")["seq"] == 4
+    net.crown(late, STREAM)
+    net.run(8 * SECOND)
+    release(net, late, held)
+    assert held
+    assert messages(client) == 1
+
+
+@pytest.mark.req("CLU-RD-004")
+@pytest.mark.parametrize("restarts", [False, True])
+def test_the_consumers_of_an_offline_stream_are_listed_and_counted(restarts: bool) -> None:  # noqa: FBT001
+    """The meta leader knows them even if it has restarted since the stream's server stopped."""
+    net, (holder,), others = stocked(1, 5)
+    client = net.connect(others[1])
+    client.api("CONSUMER.CREATE.S.D", {"stream_name": "S", "config": {"durable_name": "D"}})
+    client.api("CONSUMER.CREATE.S.E", {"stream_name": "S", "config": {"durable_name": "E"}})
+    net.run(3 * SECOND)
+    client.api("CONSUMER.DELETE.S.D")
+    net.run(3 * SECOND)
+    net.stop(holder)
+    if restarts:
+        net.reconnect(others[0])
+        net.run(5 * SECOND)
+        net.crown(others[0])
+    listed = client.api("CONSUMER.LIST.S")
+    assert client.api("CONSUMER.NAMES.S")["consumers"] == listed["missing"] == ["C", "E"]
+    assert [(each["name"], each["config"]["max_deliver"]) for each in listed["consumers"]] == [("C", 7), ("E", -1)]
+    assert client.api("INFO")["consumers"] == 2
+    client.api("STREAM.DELETE.S")
+    net.run(5 * SECOND)
+    assert not any(node._cluster_view.consumer_lists for node in net.nodes.values())
+
+
+@pytest.mark.req("CLU-RD-002")
+@pytest.mark.parametrize("restarts", [False, True])
+def test_the_survivor_of_a_stream_without_a_leader_describes_it(restarts: bool) -> None:  # noqa: FBT001
+    """It is listed with its messages and its consumer, and a repeated create request succeeds."""
+    net, (gone, survivor), others = stocked(2)
+    net.stop(gone)
+    if restarts:
+        net.reconnect(survivor)
+    net.run(30 * SECOND)
+    client = net.connect(others[0])
+    assert [each["state"]["messages"] for each in client.api("STREAM.LIST")["streams"]] == [3]
+    assert client.api("CONSUMER.NAMES.S")["consumers"] == client.api("CONSUMER.LIST.S")["missing"] == ["C"]
+    assert client.api("STREAM.CREATE.S", {"name": "S", "num_replicas": 2})["state"]["messages"] == 3
+
+
+@pytest.mark.req("CLU-RD-004")
+def test_the_empty_target_of_a_move_does_not_describe_an_offline_stream() -> None:
+    """The stream has three messages, which arrive when its server is back."""
+    net, (holder,), others = stocked(1)
+    net.stop(holder)
+    client = net.connect(others[0])
+    assert client.api("STREAM.PEER.REMOVE.S", {"peer": holder})["success"]
+    net.run(30 * SECOND)
+    assert code_of(client.api("STREAM.INFO.S")) == 10118
+    net.rejoin(holder)
+    net.run(10 * SECOND)
+    assert messages(client) == 3
+
+
+@pytest.mark.req("CLU-CHG-011")
+@pytest.mark.parametrize("lost", [0, 1])
+@pytest.mark.parametrize("change", ["peer removal", "scale-down"])
+def test_one_of_two_replicas_continues_after_the_lost_one_is_taken_off(lost: int, change: str) -> None:
+    """The stream keeps its messages. The lost server deletes its replica when it returns."""
+    net, holders, (other,) = stocked(2)
+    gone, client = holders.pop(lost), net.connect(other)
+    net.stop(gone)
+    net.run(30 * SECOND)
+    if change == "peer removal":
+        assert client.api("STREAM.PEER.REMOVE.S", {"peer": gone})["success"]
+    else:
+        assert client.api("STREAM.UPDATE.S", {"name": "S", "num_replicas": 1})["config"]["num_replicas"] == 1
+    net.run(5 * SECOND)
+    assert client.store("S", b"x")["seq"] == 4
+    net.rejoin(gone)
+    net.run(10 * SECOND)
+    assert set(net.groups(STREAM)) == {*holders, *[other] * (change == "peer removal")}
+    assert len(set(net.digests("S"))) == 1
+
+
+@pytest.mark.req("CLU-CHG-011")
+def test_a_replica_with_an_empty_disk_does_not_continue_alone() -> None:
+    """The only copy of the messages is on the server that is down."""
+    net, (gone, wiped), (other,) = stocked(2)
+    net.stop(wiped)
+    net.wipe(wiped)
+    net.stop(gone)
+    net.rejoin(wiped)
+    net.rejoin(gone)
+    net.loses = lambda source, target, message: STREAM in getattr(message, "group", "") and gone in (source, target)
+    net.run(30 * SECOND)
+    assert net.connect(other).api("STREAM.PEER.REMOVE.S", {"peer": gone})["success"]
+    net.run(30 * SECOND)
+    assert not net.leader(STREAM)
+
+
+@pytest.mark.req("CLU-PLC-002")
+def test_a_server_that_has_shut_down_gracefully_can_be_a_minority_of_a_new_stream() -> None:
+    """Its last status said that it was leaving."""
+    net = cluster()
+    net.step("n3", Retiring())
+    net.run(3 * SECOND)
+    net.stop("n3")
+    assert code_of(net.connect("n1").api("STREAM.CREATE.S", {"name": "S", "num_replicas": 3})) == 0
+
+
+@pytest.mark.req("CLU-PLC-002", "CLU-CHG-003")
+def test_a_move_to_servers_that_are_all_down_is_refused() -> None:
+    """The stream could neither arrive nor be changed again until the move is cancelled."""
+    net = cluster(tags={"n1": ["a"], "n3": ["b"]})
+    client = net.connect("n1")
+    client.api("STREAM.CREATE.S", {"name": "S", "placement": {"tags": ["a"]}})
+    net.stop("n3")
+    net.run(2 * SECOND)
+    assert "peer offline" in json.dumps(client.api("STREAM.UPDATE.S", {"name": "S", "placement": {"tags": ["b"]}}))
