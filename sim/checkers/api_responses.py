@@ -1,4 +1,4 @@
-"""Checkers for API responses: M5 (responses follow the rules even after faults) and M7 (one response per request)."""
+"""Checkers for API responses: M5 (they follow the rules), M7 (one per request) and M8 (an error is true)."""
 
 from __future__ import annotations
 
@@ -12,6 +12,7 @@ from sim.wording import listed
 
 M5: Final = "every conformance vector and every script gets the expected responses"
 M7: Final = "each request gets only one response"
+M8: Final = "a request that was refused never takes effect"
 
 
 def answered_as_written(evidence: Evidence) -> Verdict:
@@ -51,5 +52,21 @@ def answered_once(evidence: Evidence) -> Verdict:
             actual=f"a second response arrived: {each.answer}",
         )
         for each in evidence.of(Reanswered)
+        if not each.refusal
     ]
     return conclude("M7", M7, findings, examined=len(evidence.requests))
+
+
+def refusals_hold(evidence: Evidence) -> Verdict:
+    """M8: check that no server carries out an API request for which the client has received a definite error."""
+    findings = [
+        violation(
+            each.at,
+            f"request to {each.request} by {each.client}",
+            expected=f"no effect, because the response was the error: {each.refusal}",
+            actual="a server carried the request out",
+        )
+        for each in evidence.of(Reanswered)
+        if each.refusal
+    ]
+    return conclude("M8", M8, findings, examined=len(evidence.requests))

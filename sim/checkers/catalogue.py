@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping
 from typing import Final, TypeAlias
 
-from sim.checkers.api_responses import answered_as_written, answered_once
+from sim.checkers.api_responses import answered_as_written, answered_once, refusals_hold
 from sim.checkers.availability import majority_serves
 from sim.checkers.client_guarantees import ack_wait_respected, configs_converge, delivered_in_time
 from sim.checkers.consumer_acks import at_least_once, double_acks_final, floors_monotone
@@ -100,6 +100,7 @@ PROPERTY_IDS: Final[Mapping[str, Checker]] = {
     "M5": answered_as_written,
     "M6": deletions_persist,
     "M7": answered_once,
+    "M8": refusals_hold,
     "L1": leader_in_time,
     "L2": caught_up,
     "L3": answered_after_heal,

@@ -69,6 +69,7 @@ WITHOUT_EVIDENCE: Final[Mapping[str, str]] = {
     "M5": "no client ran a conformance vector after faults were healed",
     "M6": "no deletion of a stream or consumer was confirmed",
     "M7": "no client requested a change",
+    "M8": "no client requested a change",
     "L1": _NO_LEADER,
     "L2": _NO_PEERS,
     "L3": "no publish was sent or in flight after the recovery deadline",

@@ -74,7 +74,9 @@ class Application:
         """Return a new session that first connects to the server at index ``first``."""
         first %= len(self.servers)
         servers, repeated = self.servers[first:] + self.servers[:first], partial(self._note_repeated, name)
-        return Session(self.world, self.dialer, name, servers, ready, repeated)
+        session = Session(self.world, self.dialer, name, servers, ready, repeated)
+        session.watcher = self.history.note_received
+        return session
 
     def _note_repeated(self, client: str, subject: bytes, answer: MsgReceived) -> None:
         """Record a duplicate response to a request, unless a fault or a leader change has occurred.

@@ -91,6 +91,7 @@ class Session:
         "connected_to",
         "login",
         "name",
+        "watcher",
     )
 
     def __init__(
@@ -105,6 +106,8 @@ class Session:
         """Create a session. ``repeated`` is called with a request's subject and any duplicate response to it."""
         self.name = name
         self._repeated = repeated
+        self.watcher: Callable[[str, Subject, Subject, bytes], None] | None = None
+        """Receives the client's name, and the subject, inbox and payload of the first response to each request."""
         self._answered: set[Subject] = set()
         self._subjects: dict[Subject, Subject] = {}
         """The subject of each request, by its inbox."""
@@ -280,6 +283,8 @@ class Session:
         """Pass a response to its pending request, or report a duplicate. Responses after a timeout are ignored."""
         if answer.subject in self._requests:
             self._answered.add(answer.subject)
+            if self.watcher is not None:
+                self.watcher(self.name, self._subjects[answer.subject], answer.subject, answer.payload)
             self._answer(answer.subject, answer)
         elif answer.subject in self._answered and self._repeated is not None:
             self._repeated(self._subjects[answer.subject], answer)

@@ -174,6 +174,7 @@ class _Machine(Machine[NodeEvent]):
             crypto, outside = realm.HashSignatures(), ExternalServices(self._resolver)
         seed = self._rng.next64()
         self.node = Node(options, cluster, disk=disk, now=now, seed=seed, keys=keys, crypto=crypto, outside=outside)
+        self.node.broker.engine.audit.watcher = self._cluster.history.note_sent
 
     def step(self, event: NodeEvent, now: Nanos) -> None:
         assert self.node is not None

@@ -29,9 +29,11 @@ from sim.histories.records import (
     Marked,
     Outcome,
     Reading,
+    Reanswered,
     Record,
     Requested,
 )
+from sim.histories.refusals import Refusals
 from sim.world.capture import Capture
 from sim.world.scheduler import Scheduler
 
@@ -48,7 +50,7 @@ class BadHistoryError(BadInputError):
 class History:
     """The records of one run, in order. ``capture`` holds extra data for diagrams, if capturing was enabled."""
 
-    __slots__ = ("_operations", "_world", "capture", "records")
+    __slots__ = ("_operations", "_refusals", "_world", "capture", "records")
 
     def __init__(
         self, world: Scheduler | None = None, records: Iterable[Record] = (), capture: Capture | None = None
@@ -57,6 +59,7 @@ class History:
         self.capture = capture
         self._world = world
         self._operations = 0
+        self._refusals = Refusals()
 
     @property
     def footage(self) -> Capture | None:
@@ -101,6 +104,19 @@ class History:
     def mark(self, mark: Mark, server: str = "", *, group: str = "", term: int = 0, detail: str = "") -> None:
         """Record a server or network event, such as a fault or a leader change."""
         self.add(Marked(self.now, mark, server, group, term, detail))
+
+    def note_received(self, client: str, request: bytes, inbox: bytes, response: bytes) -> None:
+        """Note the first response that a client has received to a request."""
+        self._note_contradiction(self._refusals.note_received(client, request, inbox, response))
+
+    def note_sent(self, inbox: bytes, response: bytes) -> None:
+        """Note a server's response to an API request, even if it cannot reach the client."""
+        self._note_contradiction(self._refusals.note_sent(inbox, response))
+
+    def _note_contradiction(self, found: tuple[str, str, str] | None) -> None:
+        if found is not None:
+            client, request, error = found
+            self.add(Reanswered(self.now, client, "", request, error))
 
     def of(self, kind: type[R]) -> Iterator[R]:
         """Yield the records of the given type, in order."""

@@ -463,13 +463,15 @@ class VectorPlayed(msgspec.Struct, frozen=True, tag="conversed", omit_defaults=T
 class Reanswered(msgspec.Struct, frozen=True, tag="answered again", omit_defaults=True):
     """A client received a second response to one request before any fault or leader change had occurred.
 
-    ``answer`` holds the start of the duplicate response, and ``request`` is the subject of the request.
+    ``answer`` holds the start of the duplicate response, and ``request`` is the subject of the request. With
+    ``refusal``, a server has instead carried out a request for which the client received that error, at any time.
     """
 
     at: Nanos
     client: str
     answer: str
     request: str = ""
+    refusal: str = ""
 
 
 @final

@@ -45,7 +45,7 @@ _CHECKPOINTS: Final = 3
 _STATE: Final = 2_048
 """The approximate size in bytes of the saved state at the start of a segment file, which matters in small files."""
 _STATES: Final = (StreamHost, Replica, ConsumerHost, Consumer)
-_NOT_ENTERED: Final = (type, ModuleType, CodeType, SimDisk, bytes, str, int)
+_NOT_ENTERED: Final = (History, type, ModuleType, CodeType, SimDisk, bytes, str, int)
 
 
 def check_leaks(history: History, server: str, disk: SimDisk, core: Broker | Node, keys: Keyring) -> None:

@@ -451,6 +451,12 @@ CASES: Final = (
         ("by admin", "a second response", "{}"),
     ),
     Case(
+        "M8",
+        [requested(Action.PURGE, "S", 1), Reanswered(3, "admin", "{}")],
+        [requested(Action.PURGE, "S", 1), Reanswered(3, "admin", "", "$JS.API.STREAM.PURGE.S", "stream is offline")],
+        ("STREAM.PURGE.S by admin", "stream is offline", "carried the request out"),
+    ),
+    Case(
         "L1",
         [led(1, "n1", 1), quiet(10, 60 * SECOND)],
         [led(1, "n1", 1), Marked(2, Mark.KILLED, "n1"), quiet(10, 60 * SECOND)],
