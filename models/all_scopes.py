@@ -8,6 +8,7 @@ from typing import Final, TypeAlias
 from refjs.models import (
     consumer_small,
     membership_small,
+    metadata_small,
     pull_small,
     raft_recovery,
     raft_scopes,
@@ -19,7 +20,13 @@ from refjs.models.explorer import Exploration, Progress, explore, ignore
 from refjs.models.raft_small import RaftModel, Scope
 
 EveryScope: TypeAlias = (
-    Scope | membership_small.Scope | stream_small.Scope | consumer_small.Scope | replicas_small.Scope | pull_small.Scope
+    Scope
+    | membership_small.Scope
+    | stream_small.Scope
+    | consumer_small.Scope
+    | replicas_small.Scope
+    | pull_small.Scope
+    | metadata_small.Scope
 )
 
 SCOPES: Final[tuple[EveryScope, ...]] = (
@@ -30,12 +37,14 @@ SCOPES: Final[tuple[EveryScope, ...]] = (
     *consumer_small.SCOPES,
     *replicas_small.SCOPES,
     *pull_small.SCOPES,
+    *metadata_small.SCOPES,
 )
 LARGE_SCOPES: Final[tuple[EveryScope, ...]] = (
     *raft_scopes.LARGE_SCOPES,
     *consumer_small.LARGE_SCOPES,
     *replicas_small.LARGE_SCOPES,
     *pull_small.LARGE_SCOPES,
+    *metadata_small.LARGE_SCOPES,
 )
 MUTANTS: Final[tuple[tuple[EveryScope, str], ...]] = (
     *((mutant.scope, mutant.property_id) for mutant in raft_scopes.MUTANTS),
@@ -44,11 +53,21 @@ MUTANTS: Final[tuple[tuple[EveryScope, str], ...]] = (
     *((mutant, "C4") for mutant in consumer_small.MUTANTS),
     *replicas_small.MUTANTS,
     *((mutant, "C5") for mutant in pull_small.MUTANTS),
+    *metadata_small.MUTANTS,
 )
 """The scopes with an injected bug, each paired with the ID of the property that the bug violates."""
 PROPERTIES: Final = {
     name: meaning
-    for model in (pull_small, replicas_small, consumer_small, stream_small, membership_small, raft_recovery, raft_small)
+    for model in (
+        metadata_small,
+        pull_small,
+        replicas_small,
+        consumer_small,
+        stream_small,
+        membership_small,
+        raft_recovery,
+        raft_small,
+    )
     for name, meaning in model.PROPERTY_IDS.items()
 }
 """A description of each checked property, keyed by its ID in the property catalogue."""
@@ -69,6 +88,8 @@ def explored(scope: EveryScope, *, states_max: int, on_progress: Callable[[Progr
             return explore(replicas_small.ReplicasModel(scope), states_max=states_max, on_progress=on_progress)
         case pull_small.Scope():
             return explore(pull_small.PullsModel(scope), states_max=states_max, on_progress=on_progress)
+        case metadata_small.Scope():
+            return explore(metadata_small.MetadataModel(scope), states_max=states_max, on_progress=on_progress)
 
 
 def title(scope: EveryScope) -> str:
@@ -86,3 +107,5 @@ def title(scope: EveryScope) -> str:
             return f"group, {scope.name}"
         case pull_small.Scope():
             return f"pulls, {scope.name}"
+        case metadata_small.Scope():
+            return f"metadata, {scope.name}"
