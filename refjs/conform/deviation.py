@@ -8,6 +8,7 @@ from typing import final
 
 import msgspec
 
+from refjs.conform.clusters.actions import ClusterTrace
 from refjs.conform.imitation import Imitation
 from refjs.conform.matching import Json
 from refjs.conform.traces.compare import Mismatch
@@ -50,6 +51,8 @@ class Deviation(msgspec.Struct, frozen=True, kw_only=True):
     imitation: Imitation | None = None
     trace: Trace | None = None
     """The trace that failed, or from which the failed vector was generated."""
+    operations: ClusterTrace | None = None
+    """The trace of a cluster that failed. ``lane`` is then the kind of view, and ``title`` says whose view it is."""
     suspects: Sequence[Trace] = ()
     """The traces that were running when the server crashed, if the crash could not be traced to one of them."""
     vector: str = ""

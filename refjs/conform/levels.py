@@ -90,6 +90,8 @@ def level_of_vector(vector: Vector) -> Level:
 
 def level_of(deviation: Deviation) -> Level:
     """Return the level to which a deviation belongs, which is the level of its shortest test."""
+    if deviation.operations is not None:
+        return Level.CLUSTERING
     if deviation.trace is not None:
         return highest(needed_by_trace(deviation.trace))
     if deviation.fatal and not deviation.vector:  # One of the traces of a hunt, which all use streams, was the cause.

@@ -40,6 +40,12 @@ class Selection(NamedTuple):
         return Level.STREAMS not in self.unusable and bool((self.wanted or set(Level)) - self.unusable - _NOT_GENERATED)
 
     @property
+    def has_clusters(self) -> bool:
+        """Whether the server has JetStream and clustering, and the level of clustering is selected."""
+        is_wanted = not self.wanted or Level.CLUSTERING in self.wanted
+        return is_wanted and self.unusable.isdisjoint({Level.STREAMS, Level.PULL_CONSUMERS, Level.CLUSTERING})
+
+    @property
     def _has_core(self) -> bool:
         return Level.CORE not in self.unusable and not self.avoided and (not self.wanted or Level.CORE in self.wanted)
 

@@ -14,7 +14,7 @@ import pytest
 
 from refjs import reference
 from refjs.testing.peer import RealServer
-from tests.support.wire_cluster import Cores, Processes, WireCluster
+from tests.support.wire_cluster import on_cores, on_nats_server
 from tests.support.wire_jetstream import SocketLink, VirtualLink, WireJetStream
 
 ROOT: Final = Path(__file__).parents[2]
@@ -43,7 +43,7 @@ def test_the_examples_run_on_the_reference() -> None:
 
 def test_the_examples_run_on_the_core() -> None:
     """A refjs server gives the same results as the examples."""
-    run_examples(PAGE, lambda config=None: WireJetStream(VirtualLink(), config), lambda tags: WireCluster(Cores(tags)))
+    run_examples(PAGE, lambda config=None: WireJetStream(VirtualLink(), config), on_cores)
 
 
 @pytest.mark.slow
@@ -59,7 +59,7 @@ def test_the_examples_run_on_nats_server(title: str) -> None:
 
     with RealServer() as server, ExitStack() as stack:
         try:
-            run_examples(SECTIONS[title], jetstream, lambda tags: WireCluster(Processes(tags, stack)))
+            run_examples(SECTIONS[title], jetstream, lambda tags: on_nats_server(tags, stack))
         finally:
             for link in links:
                 link.socket.close()

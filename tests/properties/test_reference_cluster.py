@@ -10,7 +10,7 @@ import pytest
 
 from refjs.reference import Cluster
 from refjs.reference.cluster import ClusterInfo
-from tests.support.wire_cluster import Cores, Tags, WireCluster
+from tests.support.wire_cluster import Tags, WireCluster, on_cores
 
 TAGS: Final[Tags] = {"n1": ["a"], "n2": ["a"], "n3": ["a", "b"], "n4": ["b"], "n5": ["b"]}
 STREAMS: Final = ("S", "T")
@@ -78,4 +78,4 @@ def play(seed: int, actual: WireCluster, steps: int) -> None:
 @pytest.mark.parametrize("seed", range(8))
 def test_an_operated_cluster_settles_as_the_reference_says(seed: int) -> None:
     """Streams are created, scaled, moved and deleted while servers stop, start and are removed."""
-    play(seed, WireCluster(Cores(TAGS, seed)), 20)
+    play(seed, on_cores(TAGS, seed), 20)

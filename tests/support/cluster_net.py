@@ -8,29 +8,20 @@ from __future__ import annotations
 
 import json
 from collections.abc import Callable
-from heapq import heappop, heappush
-from typing import Any, Final, Protocol, assert_never
+from typing import Any, Final
 from urllib.parse import parse_qsl
 
 from refjs.account.config import SecurityConfig
 from refjs.account.external_services import ExternalServices
-from refjs.cluster.events import NodeEffect, NodeEvent, PeerFound, PeerLost, PeerReceived, SendPeer
-from refjs.cluster.group import Group
+from refjs.cluster.events import PeerFound, PeerReceived
 from refjs.cluster.logs import META
 from refjs.cluster.messages import GroupMessage, PeerMessage
 from refjs.cluster.node import Node
 from refjs.cluster.options import ClusterOptions
+from refjs.conform.clusters.virtual import EPOCH, LATENCY, SYNC, VirtualCluster
 from refjs.engine.events import (
-    CheckPassword,
-    CloseConnection,
     ConnectionClosed,
-    ConnectionOpened,
-    DeadlineReached,
-    DiskSynced,
     Received,
-    Reload,
-    Send,
-    SyncDisk,
 )
 from refjs.engine.options import BrokerOptions
 from refjs.engine.server_quota import JetStreamBounds
@@ -39,35 +30,21 @@ from refjs.raft.state import Role
 from refjs.server.machine.crypto import LibraryCrypto
 from refjs.storage.cipher import Keyring, NoKeys
 from refjs.storage.disk import Disk
-from refjs.storage.memory import MemoryDisk
 from refjs.stream.store import MessageStore
-from refjs.types.log_line import LogLine
 from refjs.types.rng import Rng
-from refjs.types.units import MICROSECOND, MILLISECOND, SECOND, ConnId, Nanos, ServerId
+from refjs.types.units import SECOND, ConnId, Nanos, ServerId
 from refjs.wire import client as wire
 from refjs.wire import headers
 from refjs.wire.client import ClientParser, MsgReceived, PingReceived
 from refjs.wire.parser import Parser
 
-EPOCH: Final[Nanos] = 1_700_000_000 * SECOND
-LATENCY: Final[Nanos] = 500 * MICROSECOND
-SYNC: Final[Nanos] = MILLISECOND
+__all__ = ["EPOCH", "LATENCY", "NO_RESPONDERS", "SYNC", "Client", "ClusterNet", "Loses", "cluster", "stocked_cluster"]
+
 NO_RESPONDERS: Final = b"NATS/1.0 503\r\n\r\n"
 MILLION: Final = 1_000_000
 
-Action = Callable[[], None]
 Loses = Callable[[str, str, PeerMessage], bool]
 """Tells of a message from one server to another whether it gets lost."""
-
-
-class End(Protocol):
-    """The client's end of a connection."""
-
-    def receive(self, data: bytes) -> None:
-        """Take what the server sends."""
-
-    def close(self) -> None:
-        """Take notice that the server closes the connection."""
 
 
 class Client:
@@ -169,7 +146,7 @@ class Client:
         return None if answer is None or not answer.payload else json.loads(answer.payload)
 
 
-class ClusterNet:
+class ClusterNet(VirtualCluster):
     """Servers ``n1``, ``n2``, ...; ``loss_ppm``, ``twice_ppm`` and ``jitter`` may be changed at any time."""
 
     def __init__(  # noqa: PLR0913 - what a test may choose
@@ -206,34 +183,26 @@ class ClusterNet:
         self.bounds: dict[str, JetStreamBounds] = {}
         """The JetStream limits of each server, which take effect when the server next starts."""
         self.names = [f"n{number + 1}" for number in range(size)]
-        self.now: Nanos = EPOCH
+        super().__init__(self.names, self._create_node)
         self.loss_ppm = 0
         self.twice_ppm = 0
         self.jitter: Nanos = 0
         self.loses: Loses = lambda _source, _target, _message: False
         self.cut: set[tuple[str, str]] = set()
-        self.nodes: dict[str, Node] = {}
-        self.disks = {name: MemoryDisk() for name in self.names}
         self.failing: dict[str, Disk] = {}
         """What servers that start find in the place of their disks."""
-        self.clients: dict[tuple[str, ConnId], End] = {}
-        self.lines: list[tuple[str, LogLine]] = []
         self.sent: list[tuple[str, str, PeerMessage]] = []
-        self.steps = 0
         self._rng = Rng(seed)
         self._rules = rules or RaftRules()
         self._compact_entries = compact_entries
         self._retain_entries = retain_entries
-        self._agenda: list[tuple[Nanos, int, Action]] = []
-        self._number = 0
-        self._lives = dict.fromkeys(self.names, 0)
         self._arrival: dict[tuple[str, str], Nanos] = {}
         for name in self.names:
             self.start(name)
 
     # -- servers --------------------------------------------------------------------------------------------------
 
-    def start(self, name: str) -> Node:
+    def _create_node(self, name: str) -> Node:
         me = ServerId(name)
         options = BrokerOptions(
             server_name=name,
@@ -258,14 +227,15 @@ class ClusterNet:
         disk = self.failing.get(name, self.disks[name])
         crypto, outside = (None, None) if self._outside is None else (LibraryCrypto(), self._outside(name))
         seed = self._rng.next64()
-        node = Node(
+        return Node(
             options, cluster, disk=disk, now=self.now, seed=seed, keys=self.keys, crypto=crypto, outside=outside
         )
-        self.nodes[name] = node
-        self.step(name, DeadlineReached())
+
+    def start(self, name: str) -> Node:
+        node = super().start(name)
         for other in list(self.nodes):
             if other != name and {name, other} & {*self._newcomers}:
-                self.step(other, PeerFound(me))
+                self.step(other, PeerFound(ServerId(name)))
                 self.step(name, PeerFound(ServerId(other)))
         return node
 
@@ -274,16 +244,9 @@ class ClusterNet:
         name = f"n{len(self.names) + 1}"
         self.names.append(name)
         self._newcomers.append(name)
-        self.disks[name], self._lives[name] = MemoryDisk(), 0
+        self.wipe(name)
         self.start(name)
         return name
-
-    def kill(self, name: str) -> None:
-        """End the process; its disk stays."""
-        del self.nodes[name]
-        self._lives[name] += 1
-        for key in [key for key in self.clients if key[0] == name]:
-            self.clients.pop(key).close()
 
     def restart(self, name: str) -> Node:
         self.kill(name)
@@ -294,57 +257,9 @@ class ClusterNet:
         self.stop(name)
         self.rejoin(name)
 
-    def stop(self, name: str) -> None:
-        """Kill a server and tell the other servers that its routes have closed."""
-        self.kill(name)
-        for other in list(self.nodes):
-            self.step(other, PeerLost(ServerId(name)))
-
-    def rejoin(self, name: str) -> None:
-        """Start a stopped server and connect its routes."""
-        others = list(self.nodes)
-        self.start(name)
-        for other in others:
-            self.step(other, PeerFound(ServerId(name)))
-            self.step(name, PeerFound(ServerId(other)))
-
-    def wipe(self, name: str) -> None:
-        """Put an empty disk into a server that is down."""
-        assert name not in self.nodes
-        self.disks[name] = MemoryDisk()
-
-    def step(self, name: str, event: NodeEvent) -> None:
-        self.steps += 1
-        for effect in self.nodes[name].step(event, self.now):
-            self._perform(name, effect)
-
     def deliver(self, name: str, message: PeerMessage) -> None:
         """Let a server hear a message that nobody sent."""
         self.step(name, PeerReceived(message))
-
-    def _perform(self, name: str, effect: NodeEffect) -> None:
-        match effect:
-            case SendPeer():
-                self._send(name, effect.peer, effect.message)
-            case Reload():
-                pass  # there is no configuration to read again
-            case CheckPassword():
-                raise AssertionError("passwords are checked within the turn")
-            case SyncDisk():
-                self._later(SYNC, self._on(name, DiskSynced(effect.ticket)))
-            case Send():
-                client = self.clients.get((name, effect.conn))
-                if client is not None:
-                    client.receive(effect.data)
-            case CloseConnection():
-                client = self.clients.pop((name, effect.conn), None)
-                if client is not None:
-                    client.close()
-                    self.step(name, ConnectionClosed(effect.conn))
-            case LogLine():
-                self.lines.append((name, effect))
-            case _:
-                assert_never(effect)
 
     # -- network --------------------------------------------------------------------------------------------------
 
@@ -367,68 +282,17 @@ class ClusterNet:
             for _ in range(2 if self._rng.below(MILLION) < self.twice_ppm else 1):
                 self._later(LATENCY + self._rng.below(self.jitter + 1), self._on(target, PeerReceived(message)))
 
-    def _on(self, name: str, event: NodeEvent) -> Action:
-        """Return what hands ``event`` to the process of now; another life of the server gets messages only."""
-        life = self._lives[name]
-
-        def hand_over() -> None:
-            if name in self.nodes and (life == self._lives[name] or isinstance(event, PeerReceived)):
-                self.step(name, event)
-
-        return hand_over
-
-    # -- time -----------------------------------------------------------------------------------------------------
-
-    def _later(self, delay: Nanos, action: Action) -> None:
-        self._number += 1
-        heappush(self._agenda, (self.now + delay, self._number, action))
-
-    def run(self, duration: Nanos) -> None:
-        """Let time pass."""
-        self.run_until(lambda: False, duration)
-
-    def run_until(self, done: Callable[[], bool], timeout: Nanos = 60 * SECOND) -> bool:
-        """Let time pass until ``done``; tell whether it came to that before ``timeout``."""
-        end = self.now + timeout
-        while not done():
-            due, name = min(
-                ((node.next_deadline(), name) for name, node in self.nodes.items()),
-                default=(end + 1, ""),
-            )
-            arrival = self._agenda[0][0] if self._agenda else end + 1
-            if min(due, arrival) > end:
-                self.now = end
-                return done()
-            self.now = max(self.now, min(due, arrival))
-            if arrival <= due:
-                heappop(self._agenda)[2]()
-            else:
-                self.step(name, DeadlineReached())
-        return True
-
     # -- clients --------------------------------------------------------------------------------------------------
 
     def connect(self, server: str, user: str = "") -> Client:
         """Connect a client, as ``user`` whose password is the name, and let its interest become known everywhere."""
-        self._number += 1
-        conn = ConnId(self._number)
-        client = Client(self, server, conn)
-        self.clients[server, conn] = client
-        self.step(server, ConnectionOpened(conn, "10.0.0.1", 40_000))
+        client = self.clients[server, self.accept(server, lambda conn: Client(self, server, conn))]
+        assert isinstance(client, Client)
         client.open(user)
         self.run(2 * LATENCY)
         return client
 
     # -- looking --------------------------------------------------------------------------------------------------
-
-    def groups(self, part: str) -> dict[str, Group]:
-        """Return, by server, the group whose name holds ``part``."""
-        return {name: group for name, node in self.nodes.items() for group in node.groups() if part in group.name}
-
-    def leader(self, part: str = META) -> str:
-        """Return the leader that may propose in that group, or nothing."""
-        leads = [(group.raft.term, name) for name, group in self.groups(part).items() if group.raft.leads()]
-        return max(leads, default=(0, ""))[1]
 
     def followers(self, part: str = META) -> list[str]:
         """Return the living members that do not lead, sorted."""
@@ -442,13 +306,9 @@ class ClusterNet:
     def crown(self, name: str, part: str = META) -> None:
         """Make a member of the group its leader."""
         for _ in range(5):
-            leader = self.elect(part)
-            if leader == name:
+            if self.elect(part) == name:
                 return
-            group = self.groups(part)[leader]
-            group.raft.transfer(ServerId(name), self.now)
-            group.touch()
-            self.run(2 * SECOND)
+            self.transfer(part, name)
         raise AssertionError(f"{name} does not come to lead {part}")
 
     def strand(self, part: str, *, with_leader: bool) -> str:
@@ -476,10 +336,6 @@ class ClusterNet:
         assert jetstream is not None
         host = jetstream.streams["$G"].hosts.get(stream)
         return None if host is None else host.replica.stream.store
-
-    def check(self) -> None:
-        for node in self.nodes.values():
-            node.check_invariants()
 
 
 def cluster(**options: Any) -> ClusterNet:  # noqa: ANN401 - those of ClusterNet

@@ -35,10 +35,12 @@ examples:
   refjs conform hunt nats://127.0.0.1:4222 --budget 10m
   refjs conform hunt --start 'nats-server -js -p {port} -sd {store}' --budget 10m --html found.html
   refjs conform hunt nats://127.0.0.1:4222 --as 2.12 --baseline excused.json
+  refjs conform hunt --start 'nats-server -c {config}' --level clustering
 
 A hunt detects the server's levels and runs their vectors. It then plays
 random traces for most of the time, and generated cases for the rest.
-It uses only uniquely named streams, and deletes them afterwards.
+It uses only uniquely named streams, and deletes them afterwards. With
+{config} in the start command, it also starts clusters and operates them.
 
 exit codes:
   0  the server behaves like refjs, or every deviation is excused by the
@@ -129,5 +131,9 @@ def run(args: argparse.Namespace, console: Console) -> int:
         hunt.results.errors.append(InternalError.of("hunting", error))
     code = write_reports(args, hunt.results, console, confirmed)
     new = f"{hunt.random:,} of them new random ones"
-    console.print(f"Ran {counted(hunt.played, 'trace')} in addition to the vectors, {new}.", soft_wrap=True)
+    if hunt.played or hunt.clusters is None:
+        console.print(f"Ran {counted(hunt.played, 'trace')} in addition to the vectors, {new}.", soft_wrap=True)
+    if hunt.clusters is not None:
+        traces, actions = counted(hunt.clusters.traces, "trace"), counted(hunt.clusters.actions, "action")
+        console.print(f"Played {traces} with {actions} on clusters.", soft_wrap=True)
     return code

@@ -51,7 +51,7 @@ def confirmed(findings: Sequence[Deviation], results: Results) -> list[Deviation
 
 
 def _must_run_alone(finding: Deviation) -> bool:
-    if finding.fatal or contrast_of(finding).kind is Kind.CLOSED:
+    if finding.fatal or finding.operations is not None or contrast_of(finding).kind is Kind.CLOSED:
         return True
     if finding.test is not None:
         return finding.test.need is not None or is_exclusive(finding.test)

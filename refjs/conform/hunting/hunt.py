@@ -1,7 +1,7 @@
 """Runs a hunt, which is a time-limited search for bugs in one server.
 
 A hunt runs the vectors first. It then starts search processes, which play random traces and generated cases: one
-without timers, one with timers and three with restarts.
+without timers, one with timers and three with restarts. One more process operates whole clusters.
 """
 
 from __future__ import annotations
@@ -13,6 +13,7 @@ from collections import Counter
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import field
+from functools import partial
 from multiprocessing import get_context
 from multiprocessing.connection import Connection, wait
 from multiprocessing.process import BaseProcess
@@ -27,6 +28,13 @@ from refjs.conform.check_server import IN_PROCESS, survey_server
 from refjs.conform.corpus import Entry
 from refjs.conform.deviation import Deviation
 from refjs.conform.hunting import known_bugs
+from refjs.conform.hunting.cluster_search import (
+    ClusterCaught,
+    ClusterMessage,
+    ClustersDone,
+    ClusterSearch,
+    search_clusters,
+)
 from refjs.conform.hunting.scripts import Need, Part
 from refjs.conform.hunting.search import Caught, Done, Fatal, Message, Search, Stopped, Untried, search
 from refjs.conform.hunting.triage import Dropped
@@ -34,6 +42,7 @@ from refjs.conform.hunting.verdicts import Operated, check_vectors, portions
 from refjs.conform.internal_error import InternalError, recorded
 from refjs.conform.levels import Level
 from refjs.conform.link import TargetError
+from refjs.conform.owned import OwnedServer
 from refjs.conform.redaction import public_target
 from refjs.conform.report import counted
 from refjs.conform.reports import failures
@@ -56,6 +65,12 @@ _RESTART_SHARE: Final = 0.07
 A trace with timers or restarts needs several times the CPU time of a plain trace. Its result is also inconclusive if
 the machine is overloaded.
 """
+_CLUSTER_SECONDS: Final = 120.0
+"""The least time in which a hunt of all levels operates clusters. One trace takes about a minute."""
+_CLUSTERS_PER_CORE: Final = 5
+"""The number of clusters for each CPU core if no other search runs. Otherwise, each core gets one cluster."""
+_CLUSTERS_MAX: Final = 24
+_REASONS_SHOWN: Final = 3
 _NEWS_MAX: Final = 2_000
 """The number of bytes that fit into any pipe that is ready for writing."""
 _GRACE: Final = 20.0
@@ -93,14 +108,17 @@ class Hunt:
     played: int = 0
     random: int = 0
     """The number of random traces. ``played`` also counts generated cases and the runs that confirm and shrink."""
+    clusters: ClustersDone | None = None
+    """The numbers of traces and actions that clusters have played, if the hunt operated any."""
     _dropped: Counter[Dropped] = field(default_factory=Counter)
     _of_vectors: list[Deviation] = field(default_factory=list)
     _of_traces: list[Deviation] = field(default_factory=list)
     _passes: Passes | None = None
     _caught: dict[Connection, list[Trace]] = field(default_factory=dict)
     """The trace of each difference that a search has sent, in order of arrival."""
-    _running: dict[Connection, Need] = field(default_factory=dict)
-    """The searches that have not sent their final message."""
+    _running: dict[Connection, str] = field(default_factory=dict)
+    """The description of each search that has not sent its final message."""
+    _cluster_search: Connection | None = None
     _first_seen: dict[str, float] = field(default_factory=dict)
     """The number of seconds after which each failure ID first appeared."""
     _location: str = ""
@@ -134,7 +152,7 @@ class Hunt:
             self._stop(searches)
             self._note_outcomes(operated.close())
             self.results.untried += [
-                f"The search {need.description} was stopped before it finished." for need in self._running.values()
+                f"The search {kind} was stopped before it finished." for kind in self._running.values()
             ]
             self.results.untried += [
                 f"The hunt dropped {counted(count, 'difference')} that {reason.value}."
@@ -169,6 +187,7 @@ class Hunt:
         """Run all search processes in parallel, each on its own server if there is a start command."""
         self._begin(searches, Need.NOTHING, end)
         self._begin(searches, Need.TIME, end, share=_TIMED_SHARE)
+        self._begin_clusters(searches, end)
         if self.command:
             for part in (Part.STOPS, Part.KILLS, Part.SETUPS):
                 self._begin(searches, Need.RESTARTS, end, part, _RESTART_SHARE)
@@ -251,16 +270,40 @@ class Hunt:
             return
         if self._location == IN_PROCESS:  # Traces get their expected replies from that same server.
             return
-        ours, theirs = _SPAWN.Pipe()
         seconds = end - time.monotonic()
         task = Search(
             need, self._location, self.command, self.release, self.seed, seconds, self._selection, self.strict, part
         )
         task = task._replace(random_only=self.random_only, cores=share * (os.cpu_count() or 1))
-        process = _SPAWN.Process(target=search, args=(task, theirs))
+        self._spawn(searches, partial(search, task), need.description)
+
+    def _begin_clusters(self, searches: dict[Connection, BaseProcess], end: float) -> None:
+        """Start the search that operates clusters, or say why it does not run."""
+        seconds, is_alone = end - time.monotonic(), self._selection.wanted == {Level.CLUSTERING}
+        if not self.command or not self._selection.has_clusters:
+            return
+        if not OwnedServer(self.command, self.url or None).configurable:
+            self.results.untried.append(
+                "No trace operated a cluster, because that needs {config} in the start command."
+            )
+        elif seconds < _CLUSTER_SECONDS and not is_alone:
+            self.results.untried.append("No trace operated a cluster. That needs more time, or --level clustering.")
+        else:
+            clusters = (os.cpu_count() or 1) * (_CLUSTERS_PER_CORE if is_alone else 1)
+            task = ClusterSearch(
+                self.command, self.release, self.seed, seconds, min(clusters, _CLUSTERS_MAX), self.strict
+            )
+            self._cluster_search = self._spawn(searches, partial(search_clusters, task), "with clusters")
+
+    def _spawn(
+        self, searches: dict[Connection, BaseProcess], run: Callable[[Connection], None], kind: str
+    ) -> Connection:
+        ours, theirs = _SPAWN.Pipe()
+        process = _SPAWN.Process(target=run, args=(theirs,))
         process.start()
         theirs.close()
-        searches[ours], self._running[ours] = process, need
+        searches[ours], self._running[ours] = process, kind
+        return ours
 
     def _listen(self, searches: dict[Connection, BaseProcess], until: float) -> None:
         """Process the searches' messages, until all searches have exited or no message arrives by ``until``."""
@@ -276,16 +319,16 @@ class Hunt:
                     self._note_exit(connection, searches.pop(connection))
                 else:
                     self._take(connection, message)
-                    _share(message, [each for each in self._running if each is not connection])
+                    _share(message, [each for each in self._running if each not in (connection, self._cluster_search)])
 
     def _note_exit(self, connection: Connection, process: BaseProcess) -> None:
         process.join()
         if connection in self._running and not self._is_stopping:
-            need = self._running.pop(connection)
+            kind = self._running.pop(connection)
             error = f"its process exited with code {process.exitcode}"
-            self.results.errors.append(InternalError(f"searching {need.description}", error, need.name))
+            self.results.errors.append(InternalError(f"searching {kind}", error, kind))
 
-    def _take(self, connection: Connection, message: Message) -> None:
+    def _take(self, connection: Connection, message: Message | ClusterMessage) -> None:
         match message:
             case InternalError():
                 self.results.errors.append(message)
@@ -304,6 +347,23 @@ class Hunt:
             case Done():
                 del self._running[connection]
                 self._note_done(message, self._caught.pop(connection, []))
+            case ClusterCaught() | ClustersDone():
+                self._take_of_clusters(connection, message)
+
+    def _take_of_clusters(self, connection: Connection, message: ClusterCaught | ClustersDone) -> None:
+        if isinstance(message, ClustersDone):
+            del self._running[connection]
+            self.clusters = message
+            for reason, count in message.abandoned.most_common(_REASONS_SHOWN):
+                self.results.untried += [f"The hunt gave up {counted(count, 'trace')} of a cluster. {reason}"] * bool(
+                    count
+                )
+        elif message.failure.known:  # A later report of the same bug has a shorter trace.
+            others = [each for each in self.results.known if each.id != message.failure.id]
+            self.results.known = [*others, replace(message.failure, seconds=self._now())]
+        else:
+            self._of_traces.append(message.failure)
+            self._regroup()
 
     def _note_difference(self, finding: Finding, found: Sequence[Deviation]) -> None:
         bug = known_bugs.match(finding, is_shrunk=found[0].minimal)

@@ -1,13 +1,14 @@
 """Recognises the known bugs of nats-server in shrunk traces.
 
 ``known_bugs.toml`` describes each bug by the steps that trigger it and by the differences that it causes.
-``fixed_bugs.toml`` does the same for the bugs of earlier releases. The generator does not avoid any of these bugs,
-because another server may have a new bug in the same place.
+``fixed_bugs.toml`` does the same for the bugs of earlier releases, and ``cluster_bugs.toml`` for those of clusters. The
+generator does not avoid any of these bugs, because another server may have a new bug in the same place.
 """
 
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 from functools import cache
 from pathlib import Path
 from typing import Final, final
@@ -15,12 +16,15 @@ from typing import Final, final
 import msgspec
 
 from refjs.conform import releases
+from refjs.conform.clusters.actions import phrases_of
+from refjs.conform.clusters.comparison import Difference
 from refjs.conform.hunting.symptoms import name_of, symptom_of
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Step, Trace
 
 FILE: Final = Path(__file__).with_suffix(".toml")
 FIXED_FILE: Final = FILE.with_name("fixed_bugs.toml")
+CLUSTER_FILE: Final = FILE.with_name("cluster_bugs.toml")
 
 
 @final
@@ -33,6 +37,7 @@ class KnownBug(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
     shows: str = ""
     intended: bool = False
     vectors: list[str] = []
+    harmless: bool = False
 
     def describe(self) -> str:
         """Return the sentence with which a report lists the difference."""
@@ -40,9 +45,13 @@ class KnownBug(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
 
     def explains(self, trace: Trace, symptom: str) -> bool:
         """Return whether the bug can cause ``symptom`` in ``trace``."""
+        return self.matches(map(line_of, trace.steps), symptom)
+
+    def matches(self, steps: Iterable[str], symptom: str) -> bool:
+        """Return whether the bug can cause ``symptom`` after the steps that are described by ``steps``."""
         if not re.search(self.shows, symptom):
             return False
-        lines = [line_of(step) for step in trace.steps]
+        lines = list(steps)
         return any(_occur_in_order(patterns, lines) for patterns in self.steps)
 
 
@@ -68,6 +77,12 @@ def match(finding: Finding, *, is_shrunk: bool = False) -> KnownBug | None:
         return None
     bugs, symptom = [*fixed_after(finding.nats_release) * is_shrunk, *read()], " ".join(symptom_of(finding))
     return next((bug for bug in bugs if bug.explains(finding.trace, symptom)), None)
+
+
+def match_in_cluster(difference: Difference) -> KnownBug | None:
+    """Return the first known bug of a nats-server cluster that explains a difference."""
+    steps = [each.replace('"', "") for each in phrases_of(difference.trace)]
+    return next((bug for bug in read(CLUSTER_FILE) if bug.matches(steps, difference.symptom)), None)
 
 
 def line_of(step: Step) -> str:

@@ -18,8 +18,10 @@ from typing import Any, Final, NamedTuple
 
 from refjs.conform import vector
 from refjs.conform.check_server import link_factory, reached
+from refjs.conform.clusters import actions
 from refjs.conform.corpus import OTHER_RELEASE, Entry, reason_to_skip
 from refjs.conform.deviation import Deviation
+from refjs.conform.hunting.cluster_search import ClusterPlayer
 from refjs.conform.hunting.comparisons import RESTARTING, Target, is_alive
 from refjs.conform.hunting.fatal import play_together
 from refjs.conform.hunting.scheduler import SLOWER, SLOWEST, Scheduler, Task, confirm
@@ -88,6 +90,8 @@ def reproduce(test: Mapping[str, Any], arguments: Sequence[str] | None = None) -
 
 def attempt(test: Mapping[str, Any], url: str | None, start: str | None) -> Attempt:
     """Run a reproduction once. Raise ``TargetError`` if the server is unreachable at the start."""
+    if "cluster" in test:
+        return _of_cluster(test, url, start)
     return _of_vector(test, url, start) if "vector" in test else _of_trace(test, url, start)
 
 
@@ -125,6 +129,18 @@ def _of_vector(test: Mapping[str, Any], url: str | None, start: str | None) -> A
     last = played.failures[-1] if played.failures else None
     judged = _judged(test, found, is_complete=last is None or last.lets_go_on)
     return judged if log is None else Attempt(Result.SHOWN, "The server crashed.", log)
+
+
+def _of_cluster(test: Mapping[str, Any], url: str | None, start: str | None) -> Attempt:
+    if start is None or not OwnedServer(start, url).configurable:
+        return Attempt(Result.UNDECIDED, "This reproduction starts a cluster. Pass a command with {config} to --start.")
+    with OwnedServer(start, url) as server:
+        release = probe(link_factory(server.target), test.get("release")).checked_as
+    player = ClusterPlayer(start, profile(release), strict=bool(test.get("strict")))
+    found = player.replay(actions.from_json(test["cluster"]))
+    if found is not None and found.fatal:
+        return Attempt(Result.SHOWN, sentence(found), found.log)
+    return _judged(test, [] if found is None else [found], is_complete=False)
 
 
 def _of_trace(test: Mapping[str, Any], url: str | None, start: str | None) -> Attempt:

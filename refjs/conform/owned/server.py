@@ -13,7 +13,9 @@ import subprocess
 import tempfile
 import time
 import weakref
+from collections import deque
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
 from types import TracebackType
 from typing import Final, Self, final
@@ -31,6 +33,8 @@ _CONFIG: Final = "{config}"
 _ADAPTED: Final = re.compile(r"\{config(?P<suffix>\.\w{1,9})?:(?P<adapter>[^{}]+)\}")
 _EARLIER: Final = re.compile(r"\{earlier:(?P<program>[^{}]+)\}")
 _PORTS: Final = range(15_000, 32_000)
+_recent_ports: Final[deque[int]] = deque(maxlen=2_000)
+"""The ports that ``free_port`` has tried last. A server that is down for a while must get its ports back."""
 _START_SECONDS: Final = 60.0
 _STOP_SECONDS: Final = 20.0
 _CLOSE_SECONDS: Final = 3.0
@@ -231,6 +235,16 @@ class OwnedServer:
             if _RELOADED in new_output:
                 return
 
+    def send_signal(self, number: signal.Signals) -> None:
+        """Send a signal to the running server's process group."""
+        assert self._process is not None, "the server is not running"
+        _send(self._process, number)
+
+    def await_exit(self, seconds: float) -> None:
+        """Wait up to ``seconds`` for the running server to exit by itself. Call ``stop`` afterwards."""
+        assert self._process is not None, "the server is not running"
+        _is_gone(self._process, seconds)
+
     def forget(self) -> None:
         """Kill the server, delete its store and discard its custom settings."""
         self._end(signal.SIGKILL)
@@ -317,11 +331,12 @@ def free_port() -> int:
     """
     while True:
         port = _PORTS[secrets.randbelow(len(_PORTS))]
-        try:
-            socket.create_server((HOST, port)).close()
-        except OSError:
+        if port in _recent_ports:
             continue
-        return port
+        _recent_ports.append(port)
+        with suppress(OSError):
+            socket.create_server((HOST, port)).close()
+            return port
 
 
 def _words(command: str) -> list[str]:

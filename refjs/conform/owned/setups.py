@@ -35,7 +35,7 @@ _CLAIM_NAMES: Final = {
 """The names of the limits in a configuration file and in an account JWT, if they differ from the account info's."""
 _UNLIMITED: Final = {"subs": -1, "data": -1, "payload": -1}
 _OPERATOR: Final = "operator"
-_SYSTEM: Final = "system"
+SYSTEM: Final = "system"
 
 
 def perform(server: OwnedServer, step: Restart) -> None:
@@ -83,13 +83,13 @@ def settings_of(setup: Setup) -> dict[str, Json]:
         accounts = {account.name: _account(setup, account) for account in setup.accounts}
         return _given({"jetstream": jetstream, "accounts": accounts})
     accounts = {_public(Role.ACCOUNT, each.name): _account_jwt(each) for each in setup.accounts}
-    system = _public(Role.ACCOUNT, _SYSTEM)
+    system = _public(Role.ACCOUNT, SYSTEM)
     return {
         **_given({"jetstream": jetstream}),
         "operator": _jwt(Role.OPERATOR, _OPERATOR, {"type": "operator"}),
         "system_account": system,
         "resolver": "MEMORY",
-        "resolver_preload": {system: _account_jwt(Account(name=_SYSTEM, limits=None)), **accounts},
+        "resolver_preload": {system: _account_jwt(Account(name=SYSTEM, limits=None)), **accounts},
     }
 
 
@@ -98,6 +98,11 @@ def login(setup: Setup, account: str) -> Mapping[str, str]:
     if not setup.has_tiers:
         return password_login(setup, account)
     return {"jwt": _jwt(Role.USER, account, {"type": "user", "bearer_token": True, **_UNLIMITED})}
+
+
+def account_id(setup: Setup, account: str) -> str:
+    """Return the name by which a started server knows an account, which in operator mode is a public key."""
+    return _public(Role.ACCOUNT, account) if setup.has_tiers else account
 
 
 def _given(fields: Mapping[str, Json]) -> dict[str, Json]:
@@ -131,7 +136,7 @@ def _account_jwt(account: Account) -> str:
     limits: dict[str, Json] = {"conn": -1, **_UNLIMITED}
     if isinstance(account.limits, Limits):
         claims = {_CLAIM_NAMES.get(name, name): value for name, value in msgspec.structs.asdict(account.limits).items()}
-        limits |= {"tiered_limits": {account.tier: claims}} if account.tier else claims
+        limits |= {"tiered_limits": dict.fromkeys(account.tier.split(","), claims)} if account.tier else claims
     return _jwt(Role.ACCOUNT, account.name, {"type": "account", "limits": limits})
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 
+from refjs.conform.clusters import actions
 from refjs.conform.deviation import Deviation
 from refjs.conform.levels import level_of
 from refjs.conform.matching import Json
@@ -47,6 +48,7 @@ def finding_json(finding: Deviation, scripts: Scripts | None) -> dict[str, Json]
         "reproduced": finding.reproduced,
         "scripts": None if scripts is None else scripts._asdict(),
         "trace": None if finding.trace is None else json.loads(trace.encode(finding.trace)),
+        "cluster_trace": None if finding.operations is None else actions.as_json(finding.operations),
     }
 
 

@@ -8,6 +8,8 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from refjs.conform.clusters.actions import ClusterTrace
+from refjs.conform.clusters.comparison import Difference
 from refjs.conform.deviation import Deviation
 from refjs.conform.differences import FieldDifference, exactly, expected_summary, of_message
 from refjs.conform.endpoint import PUBLISH
@@ -236,3 +238,26 @@ def of_crash(
     steps = () if trace is None else trace.steps
     crash = Deviation(rules=(), title="", trace=trace, earlier=steps, came=reason, fatal=True, log=log, needs=needs)
     return _with_rules(_complete(replace(crash, minimal=trace is not None, suspects=suspects)))
+
+
+# ------------------------------------------------------------------------------------------------------ clusters
+
+
+def of_cluster(difference: Difference) -> Deviation:
+    """Return the failure for a difference between a cluster and refjs."""
+    trace, probe = difference.trace, difference.probe
+    common = Deviation(
+        rules=(),
+        title="" if probe is None else probe.about,
+        operations=trace,
+        lane="" if probe is None else probe.name,
+        reference=[difference.expected],
+        answer=[difference.actual],
+        needs=_NEEDS[Need.CLUSTER],
+    )
+    return _complete(_with(common, difference.field))
+
+
+def of_cluster_crash(trace: ClusterTrace, log: str) -> Deviation:
+    """Return the failure for a server of a cluster that has crashed or hangs."""
+    return _complete(Deviation(rules=(), title="", operations=trace, fatal=True, log=log, needs=_NEEDS[Need.CLUSTER]))

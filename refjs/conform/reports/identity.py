@@ -52,7 +52,13 @@ def symptom_of(failure: Deviation) -> Symptom:
     field = _MAP_KEY.sub(r"\1", contrast.members[0]) if contrast.members else ""
     if failure.imitation is not None:
         return Symptom("", failure.imitation.value, field.rpartition(".")[2] if failure.imitation in _BY_FIELD else "")
+    if failure.operations is not None:
+        return _of_contrast(failure, contrast, failure.lane.removeprefix("the ") or _last_action(failure), field)
     return _of_contrast(failure, contrast, endpoint(step), field)
+
+
+def _last_action(failure: Deviation) -> str:
+    return "".join(each.name for each in failure.operations.actions[-1:]) if failure.operations else ""
 
 
 def _of_contrast(failure: Deviation, contrast: Contrast, request: str, field: str) -> Symptom:
@@ -86,6 +92,8 @@ def _context(failure: Deviation, symptom: Symptom) -> list[str]:
     """Return what distinguishes a failure from unrelated failures with the same symptom."""
     if failure.missing or failure.imitation is not None:
         return []
+    if failure.operations is not None:
+        return ["cluster", _last_action(failure)]
     kinds = sorted({" ".join(each.kind) for each in settings_of(failure.earlier)})
     if failure.test is None:
         return kinds

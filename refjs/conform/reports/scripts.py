@@ -10,6 +10,7 @@ from textwrap import wrap
 from typing import Final, NamedTuple
 
 from refjs.conform import vector
+from refjs.conform.clusters import actions
 from refjs.conform.deviation import Deviation
 from refjs.conform.interpreter import step_index
 from refjs.conform.matching import Absent, Json
@@ -65,6 +66,8 @@ def test_of(finding: Deviation, release: str | None) -> Object | None:
         test["release"] = release
     if finding.test is not None:
         return {**test, "vector": _until_failure(finding.test, finding.lane)}
+    if finding.operations is not None:
+        return {**test, "strict": finding.imitation is not None, "cluster": actions.as_json(finding.operations)}
     if finding.suspects:
         return {**test, "traces": [json.loads(trace.encode(each)) for each in finding.suspects]}
     if finding.trace is None:
@@ -86,7 +89,7 @@ def reproduction_of(finding: Deviation, release: str | None) -> str:
     return _PROGRAM.format(
         id=finding.id,
         comment="\n".join(f"# {line}" for line in lines),
-        arguments="--start 'COMMAND'" if restarts else "nats://127.0.0.1:4222",
+        arguments="--start 'COMMAND'" if restarts or finding.operations else "nats://127.0.0.1:4222",
         test=pformat(test, width=_WIDTH, sort_dicts=False),
     )
 

@@ -8,6 +8,7 @@ from itertools import groupby
 from typing import Final, assert_never
 
 from refjs.conform import vector
+from refjs.conform.clusters.actions import phrases_of
 from refjs.conform.deviation import Deviation
 from refjs.conform.differences import example
 from refjs.conform.interpreter import step_index
@@ -146,7 +147,9 @@ def _value(name: str, value: Json) -> str:
 
 def steps_in_words(failure: Deviation) -> list[str]:
     """Return one sentence for each step that leads to a failure."""
-    if failure.test is not None:
+    if failure.operations is not None:
+        phrases = phrases_of(failure.operations)
+    elif failure.test is not None:
         last = step_index(failure.lane)
         phrases = list(_of_vector(failure.test.steps[: None if last is None else last + 1]))
     else:

@@ -7,6 +7,7 @@ import re
 from contextlib import suppress
 from typing import Final
 
+from refjs.conform.clusters.actions import ClusterTrace, phrase_of
 from refjs.conform.deviation import Deviation, Severity
 from refjs.conform.differences import example, from_base64
 from refjs.conform.imitation import Imitation
@@ -49,6 +50,8 @@ def sentence(failure: Deviation) -> str:
     """Describe what the server did and what it should have done."""
     if failure.missing:
         return f"The server does not support {failure.title}."
+    if failure.operations is not None:
+        return _of_cluster(failure, failure.operations)
     if failure.fatal:
         return _crash(failure)
     if failure.imitation in _LAYOUTS:
@@ -69,6 +72,25 @@ def sentence(failure: Deviation) -> str:
 def title_of(failure: Deviation) -> str:
     """Return the title of the failed test. In a generated title, ``%`` is a placeholder, which is removed."""
     return failure.title if failure.trace is None else plain(failure.title)
+
+
+def _of_cluster(failure: Deviation, trace: ClusterTrace) -> str:
+    when = f'After the step "{phrase_of(trace.actions[-1])}"' if trace.actions else "After the cluster had started"
+    if failure.fatal:
+        return f"{when}, a server {'hung' if failure.log.startswith(HUNG) else 'crashed'}."
+    view = f"{failure.lane} of {failure.title}" if failure.title else failure.lane or "the response"
+    contrast = contrast_of(failure)
+    expected, actual = (_only(each) for each in (contrast.expected, contrast.actual))
+    if contrast.members:
+        return f"{when}, `{contrast.members[0]}` was {shown(actual)} in {view}. It should have been {shown(expected)}."
+    did, should = (_outcome(each) for each in (failure.came, failure.expected))
+    return f"{when}, {view} was {did}. It should have been {should}."
+
+
+def _outcome(response: Json) -> str:
+    if error := error_of(response):
+        return f"the error {error}"
+    return "a success" if isinstance(response, dict) else shown(response)
 
 
 def _crash(failure: Deviation) -> str:

@@ -70,7 +70,7 @@ class Account(_Record, frozen=True, kw_only=True):
     name: str
     limits: Limits | None = Limits()
     tier: str = ""
-    """The replication tier to which the limits apply, such as ``R1``. A tier needs operator mode."""
+    """The replication tiers to which the limits apply, such as ``R1`` or ``R1,R3``. Tiers need operator mode."""
     imports: tuple[Import, ...] = ()
     users: tuple[User, ...] = ()
     max_connections: int = -1
@@ -214,7 +214,7 @@ def _account(setup: Setup, account: Account) -> config.AccountConfig:
         stream_imports=tuple(config.StreamImport(*fields) for kind, fields in imports if kind == "stream"),
         service_imports=tuple(config.ServiceImport(*fields) for kind, fields in imports if kind == "service"),
         jetstream=config.JetStreamLimits(0, 0, 0, 0, 0, 0, 0) if account.tier else limits,
-        jetstream_tiers=((account.tier, limits),) if account.tier and limits else (),
+        jetstream_tiers=tuple((each, limits) for each in account.tier.split(",")) if account.tier and limits else (),
     )
 
 

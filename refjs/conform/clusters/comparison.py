@@ -1,0 +1,215 @@
+"""Plays each action on a cluster under test and on refjs cores, and waits until their views agree.
+
+The cluster under test goes first. Where the rules leave a choice of servers or leaders, the cores then make the same
+choice. A choice that the rules forbid cannot be followed, and so appears as a difference.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from typing import Final, NamedTuple, final
+
+from refjs.conform.clusters.actions import SERVER, Action, ClusterTrace, Layout, Verb
+from refjs.conform.clusters.operator import API, Operator
+from refjs.conform.clusters.overview import Overview
+from refjs.conform.clusters.servers import Cores, Servers
+from refjs.conform.clusters.views import UNAVAILABLE, Probe, Viewer, field, probes_of, servers_of
+from refjs.conform.differences import FieldDifference, exactly, of_message
+from refjs.conform.matching import Json
+from refjs.types.profile import Profile
+from refjs.types.units import MILLISECOND, SECOND, Nanos
+
+PATIENCE: Final[Nanos] = 45 * SECOND
+"""How long the cluster under test may take to show a view. It may need several elections, one after another."""
+_SETTLE: Final[Nanos] = 32 * SECOND
+"""The virtual time in which the cores complete a change, or notice that a group has lost its quorum."""
+_MOVE: Final[Nanos] = 8 * SECOND
+_LIST: Final[Nanos] = 5 * SECOND
+"""The timeout of a view. nats-server waits four seconds for the leaders before it sends an incomplete list."""
+_POLL: Final[Nanos] = 300 * MILLISECOND
+_START: Final = Action(do=Verb.REQUEST, subject=f"{API}STREAM.NAMES")
+_REMOVE: Final = "SERVER.REMOVE"
+
+
+class Difference(NamedTuple):
+    """A view that still differed when the time was up, after the last action of ``trace``."""
+
+    trace: ClusterTrace
+    probe: Probe | None
+    """The source of the view, or None for the reply to the action."""
+    field: FieldDifference
+    expected: Json
+    actual: Json
+    situation: str
+    """The numbers of servers that are down and killed, and each stream's state, such as ``S R2 short leaderless``."""
+
+    @property
+    def symptom(self) -> str:
+        """The difference in one line, in which the patterns of known bugs search."""
+        view = f"reply {self.trace.actions[-1].name}" if self.probe is None else self.probe.name
+        values = " instead of ".join(json.dumps(each) for each in (self.field.actual, self.field.expected))
+        path = self.field.location.removeprefix("json").lstrip(".")
+        return f"{view} {path} {values}; {self.situation}".replace('"', "")
+
+
+class _Turn(NamedTuple):
+    """An action with its server, and the choices that the cluster under test has made."""
+
+    action: Action
+    server: str
+    placements: Mapping[str, Sequence[str]]
+    leaders: dict[str, str]
+
+
+@final
+class _Reference:
+    """The cores that provide the expected views."""
+
+    def __init__(self, layout: Layout, profile: Profile) -> None:
+        self.cores = Cores(layout, profile)
+        self.cores.cluster.run(_SETTLE)
+        self.operator = Operator(self.cores)
+        self.overview = Overview(self.cores)
+
+    def play(self, turn: _Turn) -> Json:
+        self.cores.prefer(turn.placements)
+        reply = _perform(self.operator, turn.action, turn.server)
+        self.operator.wait(_SETTLE)
+        self.cores.cluster.check()
+        self.overview.killed |= {turn.server} if turn.action.do is Verb.KILL else set()
+        self.overview.refresh()
+        return reply
+
+    def follow(self, turn: _Turn) -> None:
+        self.cores.elect(turn.leaders)
+        self.overview.refresh()
+
+
+def _perform(operator: Operator, action: Action, server: str) -> Json:
+    reply = operator.perform(action, server)
+    # A removed server may return after five minutes, and the two clusters have different clocks.
+    if action.name == _REMOVE and field(reply, "success") and server in operator.up:
+        operator.wait(SECOND)
+        operator.stop(server)
+    return reply
+
+
+@final
+class Comparison:
+    """One trace in progress."""
+
+    def __init__(self, target: Servers, profile: Profile, *, strict: bool = False, patience: Nanos = PATIENCE) -> None:
+        self._target = Operator(target)
+        self._profile = profile
+        self._strict = strict
+        self._patience = patience
+        self._reference = _Reference(target.layout, profile)
+        self._turns: list[_Turn] = []
+        self._current: list[Action] = []
+        """The action that the cluster under test is performing, if any."""
+        self.is_nats_server = self._target.is_nats_server
+        self.is_ignored: Callable[[Difference], bool] = lambda _: False
+        """Returns whether a difference is accepted without waiting for it to end."""
+
+    @property
+    def overview(self) -> Overview:
+        """The state of the cores, which is that of the cluster under test while no view differs."""
+        return self._reference.overview
+
+    @property
+    def trace(self) -> ClusterTrace:
+        """The actions so far."""
+        return ClusterTrace(layout=self.overview.layout, actions=[each.action for each in self._turns] + self._current)
+
+    def begin(self) -> list[Difference]:
+        """Wait until the new cluster has formed, and return the differences that remain."""
+        return self._compare(_Turn(_START, "", {}, {}), {})
+
+    def play(self, action: Action) -> list[Difference]:
+        """Perform an action if it is possible, and return the differences that remain afterwards."""
+        server = self.overview.server_for(action)
+        if server is None:
+            return []
+        roles, self._current = self._roles(action, server), [action]
+        actual = _perform(self._target, action, server)
+        self._turns.append(_Turn(action, server, self._placements(action, _MOVE), {}))
+        self._current = []
+        expected = self._reference.play(self._turns[-1])
+        viewer = Viewer(self._target, action, {})
+        found = self._differences(None, viewer.of_reply(expected), viewer.of_reply(actual))
+        return [*found] or self._compare(self._turns[-1], roles)
+
+    def _roles(self, action: Action, server: str) -> dict[str, dict[str, str]]:
+        """Return the names under which the leader is compared after a step-down, by stream."""
+        stream = {"META.LEADER.STEPDOWN": "", "STREAM.LEADER.STEPDOWN": action.subject.rpartition(".")[2]}.get(
+            action.name
+        )
+        facts = self.overview.streams.get(stream or "")
+        leader = self.overview.meta_leader if facts is None else facts.leader
+        preferred = server if field(action.json, "placement", "preferred") == SERVER else ""
+        return {} if stream is None else {stream: {preferred: "the preferred server", leader: "the previous leader"}}
+
+    def _placements(self, action: Action, patience: Nanos) -> dict[str, Sequence[str]]:
+        """Return the servers that the cluster under test has chosen for each stream."""
+        target, overview = self._target, self.overview
+        names = [*overview.streams, *[action.subject.rpartition(".")[2]] * (action.name == "STREAM.CREATE")]
+        requests = [(f"{API}STREAM.INFO.{name}", b"") for name in names]
+        placements = dict(self._turns[-1].placements) if self._turns else {}
+        end = target.servers.now() + patience
+        while True:
+            target.wait(_POLL if action.do is Verb.REQUEST else 0)
+            infos = target.request(target.connect(target.up[0]), requests, SECOND)
+            groups = {name: field(info, "cluster") for name, info in zip(names, infos, strict=True)}
+            placements |= {
+                name: servers_of(field(each, "desired") or each, target) for name, each in groups.items() if each
+            }
+            if not any(field(each, "desired") for each in groups.values()) or target.servers.now() >= end:
+                return placements
+            target.wait(_POLL)
+
+    def _compare(self, turn: _Turn, roles: Mapping[str, Mapping[str, str]]) -> list[Difference]:
+        end, viewer = self._target.servers.now() + self._patience, Viewer(self._target, turn.action, roles)
+        expected = self._expected(turn, roles)
+        while True:
+            timeout = SECOND if all(each is UNAVAILABLE for each in expected.values()) else _LIST
+            actual = viewer.look([*expected], timeout)
+            found = [each for probe in expected for each in self._differences(probe, expected[probe], actual[probe])]
+            if not found or self._target.servers.now() >= end:
+                break
+            expected = {each.probe: each.expected for each in found if each.probe is not None}
+            if self._turns and (placements := self._placements(turn.action, 0)) != turn.placements:
+                turn = self._replay(turn._replace(placements=placements))
+                expected = self._expected(turn, roles)
+            self._target.wait(_POLL)
+        turn.leaders.update(viewer.leaders)
+        self._reference.follow(turn)
+        return found
+
+    def _expected(self, turn: _Turn, roles: Mapping[str, Mapping[str, str]]) -> dict[Probe, Json]:
+        return Viewer(self._reference.operator, turn.action, roles).look([*probes_of(self.overview)], _LIST)
+
+    def _replay(self, last: _Turn) -> _Turn:
+        """Play the trace on new cores, because the cluster under test has chosen servers later than expected."""
+        leader, self._turns[-1] = self.overview.meta_leader, last
+        self._reference = _Reference(self.overview.layout, self._profile)
+        self._reference.cores.elect({"": leader})
+        for turn in self._turns:
+            self._reference.play(turn)
+            self._reference.follow(turn)
+        return last
+
+    def _differences(self, probe: Probe | None, expected: Json, actual: Json) -> Iterator[Difference]:
+        for each in of_message({"json": exactly(expected)}, {"json": actual}, {}):
+            difference = Difference(self.trace, probe, each, expected, actual, self._situation())
+            if (self._strict or each.imitation is None) and not self.is_ignored(difference):
+                yield difference
+
+    def _situation(self) -> str:
+        overview = self.overview
+        facts = [f"{len(overview.down)} down", f"{len(overview.killed)} killed"]
+        for name, each in overview.streams.items():
+            states = {"moving": each.is_moving, "short": len(each.peers) < each.config.num_replicas}
+            states["leaderless"] = not each.leader
+            facts.append(" ".join([f"{name} R{len(each.peers)}", *(word for word in states if states[word])]))
+        return ", ".join(facts)

@@ -1,0 +1,229 @@
+"""Performs the actions of a trace on one cluster, through connections to each of its running servers."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from itertools import count
+from typing import Final, final
+
+from refjs.conform.clusters.actions import ACCOUNT, IMPORTED_API, IMPORTER, OWNER, SERVER, Action, Verb, Via
+from refjs.conform.clusters.servers import LEAF, Servers
+from refjs.conform.frames import status_of, text_of
+from refjs.conform.limits import is_too_deep
+from refjs.conform.link import TargetError
+from refjs.conform.matching import Json
+from refjs.conform.owned.setups import SYSTEM
+from refjs.conform.session import Session, Subscription
+from refjs.types.units import MILLISECOND, SECOND, Nanos
+from refjs.wire import client as wire
+from refjs.wire.client import MsgReceived, ProtocolError
+
+API: Final = "$JS.API."
+NO_RESPONDERS: Final = 503
+_REPLIES: Final = b"1"
+_ADVISORIES: Final = b"2"
+_ACCOUNTS: Final = {Via.SYSTEM: SYSTEM, Via.IMPORT: IMPORTER}
+_OPTIONS: Final = {"verbose": False, "protocol": 1, "headers": True, "no_responders": True}
+_TIMEOUT: Final[Nanos] = 12 * SECOND
+"""How long an action waits for its response. A new group may need a whole election timeout."""
+_POLL: Final[Nanos] = 200 * MILLISECOND
+
+
+@final
+class Operator:
+    """Operates a cluster. A response is returned as JSON, a status as an error with a ``code``, and silence as None."""
+
+    def __init__(self, servers: Servers) -> None:
+        self.servers = servers
+        self.up: list[str] = []
+        """The running servers, sorted by name."""
+        self._sessions: dict[str, Session] = {}
+        self._numbers = count(1)
+        self._responses: dict[bytes, MsgReceived] = {}
+        self._deliveries: list[MsgReceived] = []
+        self.advisories: set[str] = set()
+        """The subjects of the owner's advisories since the last action began."""
+        for name in servers.tags:
+            self._attend(name)
+
+    # -- actions --------------------------------------------------------------------------------------------------
+
+    def perform(self, action: Action, server: str) -> Json:
+        """Perform an action whose role has been resolved to ``server``, and return what its client has received."""
+        self.wait(0)
+        self.advisories.clear()
+        match action.do:
+            case Verb.REQUEST | Verb.PUBLISH | Verb.FETCH:
+                return self._act_as_client(action, server)
+            case Verb.LAME_DUCK:
+                return self._retire(server)
+            case Verb.PAUSE:
+                self.servers.pause(server)
+            case Verb.RELOAD:
+                self.servers.tags[server] = action.tags
+                self.servers.reload(server)
+            case _:
+                self._switch(action, server)
+        return {}
+
+    def _switch(self, action: Action, server: str) -> None:
+        if action.do is Verb.ADD:
+            self.servers.tags[server] = action.tags
+        if action.do in (Verb.STOP, Verb.KILL, Verb.RESTART):
+            self.stop(server, kill=action.do is Verb.KILL)
+        if action.do not in (Verb.STOP, Verb.KILL):
+            self.servers.start(server, is_empty=action.do is Verb.START_EMPTY)
+            self._attend(server)
+
+    def stop(self, server: str, *, kill: bool = False) -> None:
+        """Close the connections to a server, and stop it."""
+        self.up.remove(server)
+        for conn in [conn for conn in self._sessions if conn.split()[0] == server]:
+            del self._sessions[conn]
+            self.servers.disconnect(conn)
+        self.servers.stop(server, kill=kill)
+
+    def _retire(self, server: str) -> Json:
+        self.servers.enter_lame_duck(server)
+        self.wait(_TIMEOUT, lambda: "ldm" in self.info(server))
+        info = self.info(server)
+        self.stop(server)
+        return info
+
+    def _act_as_client(self, action: Action, server: str) -> Json:
+        entry = LEAF if action.via is Via.LEAF else self.up[action.entry % len(self.up)]
+        conn, subject = self.connect(entry, _ACCOUNTS.get(action.via, OWNER)), self._subject(action.subject, action.via)
+        if action.via is Via.LEAF:
+            self._await_hub(conn)
+        if action.do is Verb.FETCH:
+            return self._fetch(conn, subject, action.count)
+        if action.do is Verb.PUBLISH:
+            return self.request(conn, [(subject, b"message")] * action.count, _TIMEOUT)[-1]
+        body = "" if action.json is None else json.dumps(action.json).replace(SERVER, server)
+        return self.request(conn, [(subject, body.encode())], _TIMEOUT)[0]
+
+    def _subject(self, subject: str, via: Via) -> str:
+        domain = self.servers.layout.domain
+        prefix = IMPORTED_API if via is Via.IMPORT else API
+        if domain and via in (Via.DOMAIN, Via.LEAF):
+            prefix = f"$JS.{domain}.API."
+        return subject.replace(API, prefix).replace(ACCOUNT, self.servers.account_id(OWNER))
+
+    def _await_hub(self, conn: str) -> None:
+        """Wait until the leaf node has a route to the cluster, which it loses if its hub server stops."""
+        end, probe = self.servers.now() + _TIMEOUT, [(self._subject(f"{API}STREAM.NAMES", Via.LEAF), b"")]
+        while self.request(conn, probe, SECOND) == [{"error": {"code": NO_RESPONDERS}}] and self.servers.now() < end:
+            self.wait(_POLL)
+
+    def _fetch(self, conn: str, subject: str, batch: int) -> Json:
+        """Pull messages and acknowledge them. Return their stream sequences, or the status if there are none."""
+        self._deliveries.clear()
+        inbox = self._ask(conn, subject, json.dumps({"batch": batch, "expires": SECOND}).encode())
+        self.wait(3 * SECOND, lambda: inbox in self._responses or len(self._deliveries) >= batch)
+        replies = [text_of(each.reply) for each in self._deliveries]
+        if not replies:
+            return _json_of(self._responses.pop(inbox, None))
+        confirmed = self.request(conn, [(each, b"+ACK") for each in replies], _TIMEOUT)
+        tokens = [each.split(".") for each in replies]
+        return {"delivered": [each[-4:-3] for each in tokens], "confirmed": [each is not None for each in confirmed]}
+
+    # -- connections ----------------------------------------------------------------------------------------------
+
+    def _attend(self, server: str) -> None:
+        """Connect to a server that has started, in order to receive its INFO messages and advisories."""
+        self.up = sorted([*self.up, server])
+        self.servers.send(self.connect(server), wire.sub(b"$JS.EVENT.ADVISORY.>", _ADVISORIES))
+
+    def connect(self, server: str, account: str = OWNER) -> str:
+        """Return the name of an open connection to a server."""
+        conn = f"{server} {account}"
+        if conn in self._sessions and not self._sessions[conn].closed:
+            return conn
+        if self._sessions.pop(conn, None) is not None:
+            self.servers.disconnect(conn)
+        self.servers.open(conn, server)
+        session = self._sessions[conn] = Session(
+            by_sid={each: Subscription(conn, each) for each in (_REPLIES, _ADVISORIES)}
+        )
+        options = json.dumps(_OPTIONS | dict(self.servers.login(account))).encode()
+        self.servers.send(conn, wire.connect(options) + wire.sub(_inbox(conn) + b".*", _REPLIES) + wire.PING)
+        if not self.wait(_TIMEOUT, lambda: session.pongs > 0 or session.closed) or session.closed:
+            raise TargetError(f"The server {server} did not accept a client of the account {account}.")
+        return conn
+
+    @property
+    def is_nats_server(self) -> bool:
+        """Whether the servers are nats-server, which alone names a version of Go in INFO."""
+        return any('"go":"go1.' in each.info for each in self._sessions.values())
+
+    def info(self, server: str) -> dict[str, Json]:
+        """Return the parts of a server's latest INFO message that describe the cluster."""
+        info = _parsed(self._sessions[f"{server} {OWNER}"].info)
+        fields = info if isinstance(info, dict) else {}
+        urls = fields.get("connect_urls")
+        names = sorted(self.servers.name_at(str(each)) for each in urls) if isinstance(urls, list) else []
+        return {"connect_urls": names} | {name: fields[name] for name in ("cluster", "domain", "ldm") if name in fields}
+
+    def request(self, conn: str, requests: Sequence[tuple[str, bytes]], timeout: Nanos) -> list[Json]:
+        """Send requests together, and return the first response to each."""
+        inboxes = [self._ask(conn, subject, body) for subject, body in requests]
+        self.wait(timeout, lambda: all(each in self._responses for each in inboxes))
+        return [_json_of(self._responses.pop(each, None)) for each in inboxes]
+
+    def _ask(self, conn: str, subject: str, body: bytes) -> bytes:
+        inbox = b"%b.%d" % (_inbox(conn), next(self._numbers))
+        self.servers.send(conn, wire.pub(subject.encode(), body, inbox))
+        return inbox
+
+    def wait(self, duration: Nanos, done: Callable[[], bool] = lambda: False) -> bool:
+        """Receive data until ``done`` returns true. Return whether that happened within ``duration``."""
+        end = self.servers.now() + duration
+        while not done():
+            for conn, data in self.servers.arrivals(end):
+                self._receive(conn, data)
+            if self.servers.now() >= end:
+                return done()
+        return True
+
+    def _receive(self, conn: str, data: bytes | None) -> None:
+        session = self._sessions.get(conn)
+        if session is None or data is None:
+            if session is not None:
+                session.closed = True
+            return
+        try:
+            pongs = session.feed(data, self._numbers)
+        except ProtocolError as error:
+            raise TargetError(f"The server {conn.split(maxsplit=1)[0]} sent invalid protocol: {error}.") from error
+        if pongs:
+            self.servers.send(conn, pongs)
+        for sid, subscription in session.by_sid.items():
+            while subscription.waiting:
+                message = subscription.waiting.popleft()[1]
+                if sid == _ADVISORIES:
+                    self.advisories.add(text_of(message.subject))
+                elif message.subject.startswith(b"_INBOX."):
+                    self._responses.setdefault(message.subject, message)
+                else:
+                    self._deliveries.append(message)
+
+
+def _inbox(conn: str) -> bytes:
+    return b"_INBOX." + conn.replace(" ", "_").encode()
+
+
+def _json_of(response: MsgReceived | None) -> Json:
+    if response is None:
+        return None
+    status = status_of(response.headers)
+    return _parsed(text_of(response.payload)) if status is None else {"error": {"code": status[0]}}
+
+
+def _parsed(text: str) -> Json:
+    with suppress(ValueError, RecursionError):
+        value = json.loads(text)
+        if not is_too_deep(value):
+            return value
+    return text

@@ -1,0 +1,105 @@
+"""Summarises the state of a cluster of cores, from which actions are drawn and roles are resolved."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import NamedTuple, final
+
+from refjs.cluster.logs import META
+from refjs.conform.clusters import actions
+from refjs.conform.clusters.actions import OWNER, Action, Verb
+from refjs.conform.clusters.servers import Cores
+from refjs.types.config import StreamConfig
+
+
+class StreamFacts(NamedTuple):
+    """A stream's settings and servers. During a move, ``holders`` also has the servers that the stream is leaving."""
+
+    config: StreamConfig
+    peers: Sequence[str]
+    holders: Sequence[str]
+    is_moving: bool
+    leader: str = ""
+    consumers: Sequence[str] = ()
+    last_seq: int = 0
+
+
+@final
+class Overview:
+    """The servers and streams of a cluster. While a group has no leader, its last known state is kept."""
+
+    def __init__(self, cores: Cores) -> None:
+        self._cores = cores
+        self.layout = cores.layout
+        self.members: list[str] = list(cores.tags)
+        self.meta_leader = ""
+        self.streams: dict[str, StreamFacts] = {}
+        self.killed: set[str] = set()
+        """The servers that are down and have not announced it, so that nats-server may consider them online."""
+        self.refresh()
+
+    @property
+    def up(self) -> list[str]:
+        """The running servers."""
+        return sorted(self._cores.cluster.nodes)
+
+    @property
+    def down(self) -> list[str]:
+        """The members that are not running."""
+        return [each for each in self.members if each not in self.up]
+
+    @property
+    def next_name(self) -> str:
+        """The name for a new server."""
+        return f"n{len(self._cores.tags) + 1}"
+
+    def refresh(self) -> None:
+        """Read the state from the leaders."""
+        cluster = self._cores.cluster
+        self.meta_leader = cluster.leader()
+        self.killed -= set(self.up)
+        if self.meta_leader:
+            self._read_metadata()
+        for name, facts in self.streams.items():
+            leader = cluster.leader(f"{OWNER}/{name}-")
+            jetstream = cluster.nodes[leader].broker.jetstream if leader else None
+            self.streams[name] = facts._replace(leader=leader)
+            if jetstream is not None:
+                replica = jetstream.streams[OWNER].hosts[name].replica
+                consumers, last_seq = sorted(replica.consumers), replica.stream.store.last_seq
+                self.streams[name] = facts._replace(leader=leader, consumers=consumers, last_seq=last_seq)
+
+    def _read_metadata(self) -> None:
+        node, before = self._cores.cluster.nodes[self.meta_leader], self.streams
+        assert node.broker.jetstream is not None, "every server has JetStream"
+        known = node.broker.jetstream.streams[OWNER]
+        self.members, self.streams = sorted(node.group(META).raft.members.everybody()), {}
+        for name, each in sorted(known.assignments.items()):
+            facts = StreamFacts(known.configs[name], sorted(each.peers), sorted(each.holders()), each.move is not None)
+            self.streams[name] = facts._replace(consumers=before[name].consumers) if name in before else facts
+
+    def server_for(self, action: Action) -> str | None:
+        """Return the server that an action is about, or None if no server fits, so that the action is impossible."""
+        if action.do is Verb.ADD:
+            return self.next_name
+        if not action.server:
+            return ""
+        fitting = self.servers_in(action.server)
+        if action.do in (Verb.START, Verb.START_EMPTY):
+            fitting = [each for each in fitting if each in self.down]
+        elif action.do is not Verb.REQUEST:
+            fitting = [each for each in fitting if each in self.up and len(self.up) > 1]
+        return fitting[0] if fitting else None
+
+    def servers_in(self, role: str) -> list[str]:
+        """Return the servers that have a role. A role may also be the name of a server."""
+        roles = {
+            actions.META_LEADER: [self.meta_leader] if self.meta_leader else [],
+            actions.META_FOLLOWER: [each for each in self.up if each != self.meta_leader],
+            actions.ABSENTEE: self.down,
+        }
+        for name, facts in self.streams.items():
+            roles[actions.LEADER + name] = [facts.leader] if facts.leader else []
+            roles[actions.FOLLOWER + name] = [each for each in facts.peers if each != facts.leader]
+            roles[actions.OUTSIDER + name] = [each for each in self.members if each not in facts.holders]
+        return roles.get(role, [role] if role in self.members else [])

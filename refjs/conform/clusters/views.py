@@ -1,0 +1,187 @@
+"""Decides what is compared after each action, and removes what may differ between two correct clusters.
+
+A *view* is a response, a monitoring page, an INFO message or the list of advisories. Leaders are compared by their
+role. Times, counters of requests and the names of Raft groups are not compared. A cluster that cannot serve a request
+may return any of several errors, or nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Final, NamedTuple, final
+
+from refjs.conform.clusters.actions import Action
+from refjs.conform.clusters.operator import API, NO_RESPONDERS, Operator
+from refjs.conform.clusters.overview import Overview
+from refjs.conform.endpoint import endpoint_of
+from refjs.conform.matching import Json
+from refjs.types.peer_id import peer_id
+from refjs.types.units import Nanos
+
+HEALTHZ: Final = "/healthz"
+JSZ: Final = "/jsz"
+INFO_MESSAGE: Final = "the INFO message"
+ADVISORIES: Final = "the advisories"
+UNAVAILABLE: Final = {"error": {"code": 503, "err_code": 10008, "description": "unavailable, offline or no response"}}
+
+_UNAVAILABLE_CODES: Final = (10008, 10118, 10119)
+_VARYING: Final = frozenset(
+    {"ts", "time", "created", "first_ts", "last_ts", "last_active", "active", "pause_remaining", "metadata", "api"}
+)
+_JSZ_FIELDS: Final = ("streams", "consumers", "messages", "bytes")
+_ADVISORY: Final = "$JS.EVENT.ADVISORY."
+_CHANGES: Final = ("CREATED", "UPDATED", "DELETED")
+_ELECTING: Final = ("STREAM.CREATE", "STREAM.LEADER.STEPDOWN")
+
+
+class Probe(NamedTuple):
+    """The source of a view: the subject of a request, or else a kind of view and the server that has it."""
+
+    subject: str
+    server: str = ""
+
+    @property
+    def name(self) -> str:
+        """The kind of view, such as ``STREAM.INFO``."""
+        return endpoint_of(self.subject) if self.subject.startswith(API) else self.subject
+
+    @property
+    def about(self) -> str:
+        """The server, stream or consumer that the view describes, if any."""
+        return self.server or self.subject.removeprefix(API).removeprefix(self.name).strip(".")
+
+
+def probes_of(overview: Overview) -> Iterator[Probe]:
+    """Yield the probes for a cluster in a given state, with those whose differences say the most at the front."""
+    for stream in overview.streams:
+        yield Probe(f"{API}STREAM.INFO.{stream}")
+    yield Probe(f"{API}STREAM.NAMES")
+    for stream, facts in overview.streams.items():
+        yield from (Probe(f"{API}CONSUMER.INFO.{stream}.{consumer}") for consumer in facts.consumers)
+        yield from (Probe(f"{API}CONSUMER.{listing}.{stream}") for listing in ("NAMES", "LIST"))
+    yield Probe(f"{API}STREAM.LIST")
+    yield Probe(f"{API}INFO")
+    yield from (Probe(kind, server) for kind in (HEALTHZ, JSZ, INFO_MESSAGE) for server in overview.up)
+    yield Probe(ADVISORIES)
+
+
+def field(value: Json, *path: str) -> Json:
+    """Return the value at a path of nested objects, or None if there is none."""
+    for name in path:
+        value = value.get(name) if isinstance(value, dict) else None
+    return value
+
+
+def servers_of(group: Json, operator: Operator) -> list[str]:
+    """Return the sorted names of the leader and the replicas in the cluster info of a stream or consumer."""
+    by_id = {peer_id(name): name for name in operator.servers.tags}  # A restarted nats-server may know only the ID.
+    replicas = [by_id.get(str(field(each, "peer")), field(each, "name")) for each in _items(field(group, "replicas"))]
+    return sorted({str(name) for name in (field(group, "leader"), *replicas) if name})
+
+
+@final
+class Viewer:
+    """Takes views of one cluster after ``action``. ``roles`` renames the leaders of the groups that it concerns."""
+
+    def __init__(self, operator: Operator, action: Action, roles: Mapping[str, Mapping[str, str]]) -> None:
+        self._operator = operator
+        self._action = action
+        self._roles = roles
+        self.leaders: dict[str, str] = {}
+        """The leader of each stream that a view has named. The empty name stands for the meta group."""
+
+    def look(self, probes: Sequence[Probe], timeout: Nanos) -> dict[Probe, Json]:
+        """Return the view of each probe."""
+        operator = self._operator
+        requests = [each for each in probes if each.subject.startswith(API)]
+        conn = operator.connect(operator.up[self._action.entry % len(operator.up)])
+        responses = operator.request(conn, [(each.subject, b"") for each in requests], timeout)
+        views = {probe: self.of_response(each) for probe, each in zip(requests, responses, strict=True)}
+        for probe, view in views.items():
+            if isinstance(view, dict) and probe.name == "CONSUMER.LIST" and view.get("missing"):
+                view["missing"] = sorted(map(str, _items(view["missing"])))
+                view.pop("consumers", None)  # nats-server lists an offline consumer without its name.
+            elif isinstance(view, dict) and probe.name == "INFO" and len(operator.up) < len(operator.servers.tags):
+                views[probe] = _without_usage(view)
+        return {probe: views[probe] if probe in views else self._of_server(probe) for probe in probes}
+
+    def _of_server(self, probe: Probe) -> Json:
+        if probe.subject == ADVISORIES:
+            return {"subjects": self._advisories()}
+        if probe.subject == INFO_MESSAGE:
+            return self._operator.info(probe.server)
+        status, page = self._operator.servers.page(probe.server, probe.subject)
+        if probe.subject == HEALTHZ or not isinstance(page, dict):
+            return {"status": status}
+        leader = self._role_of("", field(page, "meta_cluster", "leader"))
+        meta = {"leader": leader, "cluster_size": field(page, "meta_cluster", "cluster_size")}
+        return {name: page.get(name) for name in _JSZ_FIELDS} | {"meta_cluster": meta}
+
+    def _advisories(self) -> list[str]:
+        kinds = [*_CHANGES, *["LEADER_ELECTED"] * (self._action.name in _ELECTING)]
+        kinds += ["PAUSE"] * (self._action.name == "CONSUMER.PAUSE")  # A new leader may or may not repeat it.
+        topics = [each.removeprefix(_ADVISORY).split(".") for each in self._operator.advisories]
+        wanted = [each for each in topics if each[1:2] and each[1] in kinds]
+        # A consumer has elections of its own only in nats-server.
+        ours = [each for each in wanted if each[0] == "STREAM" or each[1] != "LEADER_ELECTED"]
+        return sorted(map(".".join, ours))
+
+    def of_reply(self, reply: Json) -> Json:
+        """Return the view of the reply to an action.
+
+        A reply may describe a group that has not settled yet. Only a standalone nats-server includes its domain.
+        """
+        view = self.of_response(reply)
+        return (
+            {name: each for name, each in view.items() if name not in ("cluster", "domain")}
+            if isinstance(view, dict)
+            else view
+        )
+
+    def of_response(self, response: Json) -> Json:
+        """Return the view of a response to an API request or a publish."""
+        code = field(response, "error", "err_code")
+        if response is None or code in _UNAVAILABLE_CODES or field(response, "error") == {"code": NO_RESPONDERS}:
+            return UNAVAILABLE
+        return self._without_varying(response) if code is None else {"error": field(response, "error")}
+
+    def _without_varying(self, value: Json) -> Json:
+        if isinstance(value, list):
+            return [self._without_varying(each) for each in value]
+        if not isinstance(value, dict):
+            return value
+        view = {name: self._without_varying(each) for name, each in value.items() if name not in _VARYING}
+        if isinstance(value.get("cluster"), dict):
+            view["cluster"] = self._of_group(value)
+        return view
+
+    def _of_group(self, info: Mapping[str, Json]) -> Json:
+        group, is_consumer = info["cluster"], "stream_name" in info
+        servers, leader = servers_of(group, self._operator), field(group, "leader")
+        if is_consumer:  # A consumer may have any of its stream's servers, and any of them may lead.
+            return {"name": field(group, "name"), "servers": len(servers), "has_leader": bool(leader)}
+        view = {"name": field(group, "name"), "leader": self._role_of(str(field(info, "config", "name")), leader)}
+        if desired := field(group, "desired"):
+            return view | {"desired": servers_of(desired, self._operator)}
+        replicas = _items(field(group, "replicas")) if leader else []
+        up = [each for each in replicas if field(each, "name") in self._operator.up]
+        behind = [field(each, "name") for each in up if field(each, "offline") or not field(each, "current")]
+        return view | {"servers": servers, "not_current": behind}
+
+    def _role_of(self, stream: str, leader: Json) -> str:
+        if not leader:
+            return "none"
+        if leader not in self._operator.up:
+            return "a server that is down"
+        self.leaders[stream] = str(leader)
+        return self._roles.get(stream, {}).get(str(leader), "a running server")
+
+
+def _without_usage(info: Mapping[str, Json]) -> Json:
+    """Remove the stored bytes from an account info. nats-server counts what a server had when it went down."""
+    kept = {name: each for name, each in info.items() if name not in ("memory", "storage")}
+    return {name: _without_usage(each) if isinstance(each, dict) else each for name, each in kept.items()}
+
+
+def _items(value: Json) -> list[Json]:
+    return value if isinstance(value, list) else []

@@ -1,0 +1,276 @@
+"""Draws the layout of a cluster, and the actions of its operator and its clients, from the cluster's current state."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterator
+from random import Random
+from typing import Final, TypeAlias, TypeVar, final
+
+from msgspec.structs import replace
+
+from refjs.conform.clusters import actions
+from refjs.conform.clusters.actions import ACCOUNT, IMPORTER, OWNER, SERVER, Action, Layout, Verb, Via
+from refjs.conform.clusters.operator import API
+from refjs.conform.clusters.overview import Overview, StreamFacts
+from refjs.conform.matching import Json
+from refjs.conform.traces.setup import Account, Import, Limits, Setup
+from refjs.types.config import Retention, StorageKind
+from refjs.types.units import SECOND
+
+_T = TypeVar("_T")
+_Object: TypeAlias = dict[str, Json]
+
+_STREAMS: Final = ("S", "T")
+_CONSUMERS: Final = ("C", "D")
+_TAGS: Final = (("a", "az:1"), ("a", "az:2"), ("a", "b", "az:3"), ("b", "az:1"), ("b", "az:2"))
+_SERVERS_MAX: Final = 6
+_ACK_WAIT: Final = 3600 * SECOND
+"""Longer than a trace, because the two clusters have different clocks."""
+_SAFE_REPLICAS: Final = 3
+_ATTEMPTS: Final = 200
+
+
+@final
+class ActionGenerator:
+    """Generates the trace with a given seed and number. Each trace enables a random subset of the kinds of action."""
+
+    def __init__(self, seed: int, number: int, *, has_tiers: bool = True) -> None:
+        self._chance = Random(f"cluster/{seed}/{number}")  # noqa: S311 - not a secret
+        self.layout = self._draw_layout(has_tiers=has_tiers)
+        self.length = self._pick(12, 20, 30)
+        self._kinds = [(kind, weight) for kind, weight, odds in KINDS if self._happens(odds)]
+        self._is_in_memory = self._happens(0.15)
+        """nats-server keeps a memory stream only while a quorum runs, so such a trace stops one server at a time."""
+        self._is_odd = self._happens(0.4)
+        self._name = _STREAMS[0]
+        self._state: Overview
+
+    def _happens(self, probability: float) -> bool:
+        return self._chance.random() < probability
+
+    def _pick(self, *choices: _T) -> _T:
+        return self._chance.choice(choices)
+
+    def _draw_layout(self, *, has_tiers: bool) -> Layout:
+        size, kind = self._pick(3, 3, 4, 5, 5), self._pick("plain", "plain", "import", "leaf", "tiers")
+        sizes = {"max_storage": 40_000, "max_memory": 40_000, "max_streams": 1, "max_consumers": 1}
+        limits = {name: value for name, value in sizes.items() if self._happens(0.15)}
+        tier = self._pick("R3", "R1,R3", "R1,R2,R3") if kind == "tiers" and has_tiers else ""
+        api = Import(kind="service", account=OWNER, subject=f"{API}>", to=f"{actions.IMPORTED_API}>")
+        importers = [Account(name=IMPORTER, limits=None, imports=(api,))] * (kind == "import")
+        return Layout(
+            servers={f"n{number + 1}": tags for number, tags in enumerate(_TAGS[:size])},
+            setup=Setup(
+                accounts=(
+                    Account(name=OWNER, limits=Limits(**limits, max_bytes_required=self._happens(0.03)), tier=tier),
+                    *importers,
+                )
+            ),
+            domain="hub" if kind == "leaf" or self._happens(0.2) else "",
+            unique_tag="az:" if self._happens(0.15) else "",
+            has_leaf=kind == "leaf",
+        )
+
+    def draw(self, state: Overview) -> Action:
+        """Return an action that suits the state of the cluster. A few actions are invalid on purpose."""
+        self._state = state
+        kinds, weights = zip(*self._kinds, strict=True)
+        for _ in range(_ATTEMPTS):
+            self._name = self._pick(*state.streams, *state.streams, *_STREAMS[: 1 + self._happens(0.3)])
+            kind = self._chance.choices(kinds, weights)[0] if state.streams else ActionGenerator.create_stream
+            if not state.meta_leader and self._happens(0.5):
+                kind = ActionGenerator.start_server
+            choices = [each for each in kind(self) if state.server_for(each) is not None]
+            if choices:
+                return self._routed(self._pick(*choices))
+        return self._request("STREAM.NAMES")
+
+    def _routed(self, action: Action) -> Action:
+        """Choose the server to which the client is connected, and the way that its request takes."""
+        layout, ways = self.layout, [Via.OWNER]
+        ways += [Via.DOMAIN] * bool(layout.domain) + [Via.LEAF] * layout.has_leaf
+        ways += [Via.IMPORT] * (len(layout.setup.accounts) > 1 and action.do is Verb.REQUEST)
+        via = self._pick(*ways) if action.subject and action.via is Via.OWNER else action.via
+        if action.json is not None and self._is_odd and self._happens(0.1):
+            bodies = [{}, {"peer": "unknown"}, {"placement": {"preferred": "x"}}]
+            # Without a server in the body, a cluster may move any replica.
+            action = replace(action, json=self._pick(7, *bodies * (action.name != "ACCOUNT.STREAM.MOVE")))
+        return replace(action, via=via, entry=self._chance.randrange(_SERVERS_MAX))
+
+    def _request(self, endpoint: str, body: Json = None, server: str = "", via: Via = Via.OWNER) -> Action:
+        return Action(do=Verb.REQUEST, subject=API + endpoint, json=body, server=server, via=via)
+
+    @property
+    def _stream(self) -> StreamFacts | None:
+        return self._state.streams.get(self._name)
+
+    def _role(self) -> str:
+        of_stream = [role + self._name for role in (actions.LEADER, actions.FOLLOWER)]
+        others = [actions.META_LEADER, actions.META_FOLLOWER, actions.OUTSIDER + self._name]
+        return self._pick(*of_stream, *of_stream, *others, *[actions.ABSENTEE] * 2 * bool(self._state.down))
+
+    def _replicas(self) -> int:
+        return self._pick(3, 3, 4) if self._is_in_memory else self._pick(1, 1, 2, 2, 3, 3, 3, 3, 4, 5)
+
+    def _placement(self) -> _Object:
+        return {"placement": {"tags": self._pick(["a"], ["b"], ["a"], ["b"], ["a", "b"], ["!a"], ["c"])}}
+
+    # -- streams --------------------------------------------------------------------------------------------------
+
+    def create_stream(self) -> Iterator[Action]:
+        """Create a stream, or repeat the creation of an existing one."""
+        config: _Object = {"name": self._name, "subjects": [self._name], "num_replicas": self._replicas()}
+        config |= {"storage": "memory"} if self._is_in_memory else {}
+        config |= self._placement() if self._happens(0.3) else {}
+        config |= {"retention": self._pick("interest", "workqueue")} if self._happens(0.3) else {}
+        config |= {"max_bytes": self._pick(5_000, 15_000)} if self._happens(0.25) else {}
+        if self._stream is not None and self._happens(0.5):
+            config = _config_of(self._stream)
+        # nats-server may place the stream on a server that it still considers online.
+        if not self._state.killed and (self._stream is None or self._happens(0.3)):
+            yield self._request(f"STREAM.CREATE.{self._name}", config)
+
+    def update_stream(self) -> Iterator[Action]:
+        """Scale a stream, move it, or change a limit."""
+        if self._stream is None:
+            return
+        scale, move = {"num_replicas": self._replicas()}, self._placement()
+        changes: list[_Object] = [{"max_msgs": self._pick(2, 5, -1)}, {"max_bytes": self._pick(5_000, 15_000)}]
+        if not self._state.killed:
+            changes += [{**scale}, {**scale}, move, move, scale | move, {"placement": None}]
+        for change in changes:
+            yield self._request(f"STREAM.UPDATE.{self._name}", _config_of(self._stream) | change)
+
+    def delete_stream(self) -> Iterator[Action]:
+        """Delete a stream, or all streams of the account."""
+        yield from [self._request(f"STREAM.DELETE.{self._name}")] * 3
+        yield self._request(f"ACCOUNT.PURGE.{ACCOUNT}", via=Via.SYSTEM)
+
+    def publish(self) -> Iterator[Action]:
+        """Publish a few messages."""
+        yield Action(do=Verb.PUBLISH, subject=self._name, count=self._pick(1, 3, 6))
+
+    def use_messages(self) -> Iterator[Action]:
+        """Get, delete or purge messages."""
+        seq = self._chance.randint(1, 1 + (self._stream.last_seq if self._stream else 0))
+        yield self._request(f"STREAM.MSG.GET.{self._name}", {"seq": seq})
+        yield self._request(f"STREAM.MSG.DELETE.{self._name}", {"seq": seq, "no_erase": self._happens(0.5)})
+        yield self._request(f"STREAM.PURGE.{self._name}", self._pick(None, {"keep": 1}, {"seq": seq}))
+
+    # -- consumers ------------------------------------------------------------------------------------------------
+
+    def create_consumer(self) -> Iterator[Action]:
+        """Create or update a consumer that has all the replicas of its stream."""
+        name = self._pick(*_CONSUMERS)
+        config = {"durable_name": name, "ack_policy": "explicit", "ack_wait": _ACK_WAIT}
+        config |= {"max_ack_pending": self._pick(100, 200)} if self._happens(0.3) else {}
+        yield self._request(f"CONSUMER.CREATE.{self._name}.{name}", {"stream_name": self._name, "config": config})
+
+    def use_consumer(self) -> Iterator[Action]:
+        """Fetch from a consumer, or pause, reset or delete it."""
+        for name in self._stream.consumers if self._stream else ():
+            path = f"{self._name}.{name}"
+            yield from [Action(do=Verb.FETCH, subject=f"{API}CONSUMER.MSG.NEXT.{path}", count=self._pick(1, 2))] * 4
+            yield self._request(f"CONSUMER.PAUSE.{path}", self._pick(None, {"pause_until": "2099-01-01T00:00:00Z"}))
+            yield self._request(f"CONSUMER.{self._pick('DELETE', 'RESET')}.{path}")
+
+    # -- leaders and peers ----------------------------------------------------------------------------------------
+
+    def step_down(self) -> Iterator[Action]:
+        """Ask the leader of a stream, of a consumer or of the meta group to step down."""
+        role = self._role() if self._happens(0.4) else ""
+        body = {"placement": {"preferred": SERVER}} if role else None
+        yield from [self._request(f"STREAM.LEADER.STEPDOWN.{self._name}", body, role)] * 2
+        yield self._request("META.LEADER.STEPDOWN", body, role, Via.SYSTEM)
+        for name in self._stream.consumers if self._stream else ():
+            yield self._request(f"CONSUMER.LEADER.STEPDOWN.{self._name}.{name}")
+
+    def remove_peer(self) -> Iterator[Action]:
+        """Take one replica of a stream off its server."""
+        for verb in ("REMOVE", "EVACUATE") if self._may_move() else ():
+            yield self._request(f"STREAM.PEER.{verb}.{self._name}", {"peer": SERVER}, self._role())
+
+    def move_stream(self) -> Iterator[Action]:
+        """Move one replica of a stream, or cancel a move."""
+        role, path = self._role(), f"{ACCOUNT}.{self._name}"
+        if self._may_move():
+            yield from [self._request(f"ACCOUNT.STREAM.MOVE.{path}", {"server": SERVER}, role, Via.SYSTEM)] * 4
+        is_moving = self._stream is not None and self._stream.is_moving
+        yield from [self._request(f"ACCOUNT.STREAM.CANCEL_MOVE.{path}", via=Via.SYSTEM)] * (1 + 4 * is_moving)
+        yield from [self._request(f"STREAM.CANCEL_MOVE.{self._name}")] * (1 + 4 * is_moving)
+
+    def _may_move(self) -> bool:
+        """Return whether nats-server cannot choose a dead server as the stream's new home."""
+        return self._stream is None or self._state.killed <= set(self._stream.holders)
+
+    # -- servers --------------------------------------------------------------------------------------------------
+
+    def remove_server(self) -> Iterator[Action]:
+        """Evacuate a server, or remove it from the cluster."""
+        role, state = self._role(), self._state
+        if not state.killed - set(state.servers_in(role)[:1]):
+            yield self._request("SERVER.EVACUATE", {"peer": SERVER}, role, Via.SYSTEM)
+            if len(state.members) > _SAFE_REPLICAS:
+                yield self._request("SERVER.REMOVE", {"peer": SERVER}, role, Via.SYSTEM)
+
+    def stop_server(self) -> Iterator[Action]:
+        """Stop or kill a server, or put it into lame duck mode."""
+        if not self._state.down or (not self._is_in_memory and self._happens(0.4)):
+            yield Action(do=self._pick(Verb.STOP, Verb.STOP, Verb.KILL, Verb.LAME_DUCK), server=self._role())
+
+    def interrupt_server(self) -> Iterator[Action]:
+        """Restart or pause a server."""
+        if not (self._is_in_memory and self._state.down):
+            yield Action(do=self._pick(Verb.RESTART, Verb.RESTART, Verb.PAUSE), server=self._role())
+
+    def start_server(self) -> Iterator[Action]:
+        """Start a server again. It has lost its disk only if the others have a quorum for everything that it held."""
+        state = self._state
+        yield from [Action(do=Verb.START, server=actions.ABSENTEE)] * 2
+        held = [each for each in state.streams.values() if set(each.holders) & set(state.down)]
+        if len(state.down) == 1 and all(len(each.peers) >= _SAFE_REPLICAS and not each.is_moving for each in held):
+            yield Action(do=Verb.START_EMPTY, server=actions.ABSENTEE)
+
+    def reload_server(self) -> Iterator[Action]:
+        """Change the tags of a server."""
+        yield Action(do=Verb.RELOAD, server=self._role(), tags=self._pick(*_TAGS, ("c", "az:4"), ("a", "!jetstream")))
+
+    def add_server(self) -> Iterator[Action]:
+        """Start a new server."""
+        if len(self._state.members) < _SERVERS_MAX and self._state.meta_leader:
+            yield Action(do=Verb.ADD, tags=self._pick(*_TAGS, ("c", "az:4")))
+
+
+def _config_of(stream: StreamFacts) -> _Object:
+    config = stream.config
+    retentions = {Retention.LIMITS: "limits", Retention.INTEREST: "interest", Retention.WORK_QUEUE: "workqueue"}
+    fields: _Object = {
+        "storage": "memory" if config.storage is StorageKind.MEMORY else "file",
+        "retention": retentions[config.retention],
+        "placement": config.placement and {"tags": config.placement.tags},
+        "max_msgs": max(config.max_msgs, 0),
+        "max_bytes": max(config.max_bytes, 0),
+    }
+    given = {name: value for name, value in fields.items() if value and value not in ("file", "limits")}
+    return {"name": config.name, "subjects": [config.name], "num_replicas": config.num_replicas, **given}
+
+
+KINDS: Final[tuple[tuple[Callable[[ActionGenerator], Iterator[Action]], float, float], ...]] = (
+    (ActionGenerator.create_stream, 3, 1),
+    (ActionGenerator.publish, 5, 1),
+    (ActionGenerator.start_server, 8, 1),
+    (ActionGenerator.create_consumer, 3, 0.8),
+    (ActionGenerator.use_consumer, 4, 0.8),
+    (ActionGenerator.use_messages, 2, 0.6),
+    (ActionGenerator.update_stream, 6, 0.7),
+    (ActionGenerator.delete_stream, 1, 0.5),
+    (ActionGenerator.step_down, 3, 0.6),
+    (ActionGenerator.remove_peer, 3, 0.5),
+    (ActionGenerator.move_stream, 3, 0.5),
+    (ActionGenerator.remove_server, 2, 0.5),
+    (ActionGenerator.stop_server, 4, 0.7),
+    (ActionGenerator.interrupt_server, 2, 0.5),
+    (ActionGenerator.reload_server, 1, 0.3),
+    (ActionGenerator.add_server, 1, 0.4),
+)
+"""Each kind of action, its weight, and the probability that a trace enables it."""

@@ -1,0 +1,192 @@
+"""The oracle compares whole clusters under random operator actions, and reports what differs."""
+
+from __future__ import annotations
+
+import json
+import shlex
+import sys
+from collections.abc import Callable
+from contextlib import closing
+from pathlib import Path
+from typing import Final
+
+import pytest
+
+from refjs.cli import main
+from refjs.conform.clusters import actions
+from refjs.conform.clusters.actions import ABSENTEE, LEADER, Action, ClusterTrace, Layout, Verb, Via
+from refjs.conform.clusters.comparison import Comparison, Difference
+from refjs.conform.clusters.servers import Cores, Processes
+from refjs.conform.deviation import Deviation, Severity
+from refjs.conform.generator.operators import ActionGenerator
+from refjs.conform.hunting import known_bugs
+from refjs.conform.hunting.cluster_search import ClusterPlayer
+from refjs.conform.hunting.reproduction import Result, attempt
+from refjs.conform.reports import failures, scripts
+from refjs.conform.reports.as_json import finding_json
+from refjs.conform.reports.summary import sentence
+from refjs.conform.traces.trace import TraceError
+from refjs.testing.peer import find_nats_server
+from refjs.types.profile import DEFAULT
+from refjs.types.units import SECOND
+
+THREE: Final = Layout(servers={"n1": ("a",), "n2": ("a",), "n3": ("b",)})
+REFJS: Final = f"{shlex.quote(sys.executable)} -m refjs serve -c {{config}}"
+
+
+def request(endpoint: str, body: object = None, server: str = "") -> Action:
+    return Action(do=Verb.REQUEST, subject=f"$JS.API.{endpoint}", json=body, server=server)
+
+
+def create(**config: object) -> Action:
+    return request("STREAM.CREATE.S", {"name": "S", **config})
+
+
+PUBLISH: Final = Action(do=Verb.PUBLISH, subject="S", count=3)
+REMOVE_LEADER: Final = request("STREAM.PEER.REMOVE.S", {"peer": actions.SERVER}, LEADER + "S")
+
+
+def first_difference(target: Cores, *steps: Action) -> Difference | None:
+    comparison = Comparison(target, DEFAULT, patience=35 * SECOND)
+    found = comparison.begin() or next(filter(None, map(comparison.play, steps)), [])
+    return found[0] if found else None
+
+
+@pytest.mark.req("CLU-PLC-001", "CLU-CHG-001", "CLU-CHG-005", "CLU-CHG-007", "CLU-CHG-009", "CLU-MET-007")
+@pytest.mark.parametrize("number", range(6))
+def test_two_clusters_of_cores_agree_although_they_elect_other_leaders(number: int) -> None:
+    """The trace survives its conversion to JSON."""
+    generator = ActionGenerator(1, number)
+    comparison = Comparison(Cores(generator.layout, DEFAULT, seed=7), DEFAULT)
+    assert comparison.begin() == []
+    for _ in range(12):
+        assert comparison.play(generator.draw(comparison.overview)) == []
+    assert actions.from_json(actions.as_json(comparison.trace)) == comparison.trace
+
+
+def test_the_generator_draws_every_verb_and_every_way() -> None:
+    """Drawing does not change the cluster, so one state with a server down serves all traces."""
+    layout = Layout(servers={f"n{number}": () for number in range(1, 6)})
+    comparison = Comparison(Cores(layout, DEFAULT), DEFAULT)
+    comparison.begin()
+    for step in (
+        create(num_replicas=3),
+        request("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"name": "C", "durable_name": "C"}}),
+    ):
+        comparison.play(step)
+    comparison.play(Action(do=Verb.STOP, server=LEADER + "S"))
+    drawn = [each.draw(comparison.overview) for number in range(60) for each in [ActionGenerator(1, number)] * 40]
+    assert {each.do for each in drawn} == set(Verb)
+    assert {each.via for each in drawn} == set(Via)
+
+
+def lose_disks(target: Cores, monkeypatch: pytest.MonkeyPatch) -> None:
+    start = target.start
+    monkeypatch.setattr(target, "start", lambda name, **_: start(name, is_empty=True))
+
+
+def ignore_tags(target: Cores, _: pytest.MonkeyPatch) -> None:
+    target.tags["n1"], target.tags["n3"] = target.tags["n3"], target.tags["n1"]
+    for name in target.tags:
+        target.reload(name)
+
+
+def always_healthy(target: Cores, monkeypatch: pytest.MonkeyPatch) -> None:
+    page = target.page
+    monkeypatch.setattr(target, "page", lambda name, path: (200, page(name, path)[1]))
+
+
+def hide_lame_duck(target: Cores, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(target, "enter_lame_duck", lambda _: None)
+
+
+@pytest.mark.parametrize(
+    ("fault", "steps", "words"),
+    [
+        (lose_disks, [create(), PUBLISH, Action(do=Verb.RESTART, server=LEADER + "S")], "restart the leader of S"),
+        (ignore_tags, [create(placement={"tags": ["b"]})], '`cluster.servers` was ["n1"] in STREAM.INFO of S'),
+        (always_healthy, [create(num_replicas=2), Action(do=Verb.KILL, server=LEADER + "S")], "200 in /healthz of n"),
+        (hide_lame_duck, [Action(do=Verb.LAME_DUCK, server="n1")], "put n1 into lame duck mode"),
+    ],
+    ids=lambda each: getattr(each, "__name__", ""),
+)
+def test_a_faulty_cluster_is_reported(
+    fault: Callable[[Cores, pytest.MonkeyPatch], None], steps: list[Action], words: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The report names the last step and the view, and its reproduction has the whole trace."""
+    target = Cores(THREE, DEFAULT)
+    fault(target, monkeypatch)
+    difference = first_difference(target, *steps)
+    assert difference is not None
+    failure = failures.of_cluster(difference)
+    described = finding_json(failure, None)
+    assert words in sentence(failure)
+    assert (described["level"], len(described["steps"])) == ("clustering", len(steps) + 1)
+    assert actions.from_json(described["cluster_trace"]) == ClusterTrace(layout=THREE, actions=steps)
+    assert "--start" in scripts.reproduction_of(failure, None)
+
+
+def test_an_impossible_action_is_skipped() -> None:
+    """A shrunk trace may start a server although none is down."""
+    assert first_difference(Cores(THREE, DEFAULT), Action(do=Verb.START, server=ABSENTEE), REMOVE_LEADER) is None
+
+
+def test_an_invalid_trace_gets_one_sentence() -> None:
+    """A reproduction program can be edited."""
+    with pytest.raises(TraceError, match="not valid: Invalid enum value 'explode'"):
+        actions.from_json({"layout": {"servers": {}}, "actions": [{"do": "explode"}]})
+
+
+@pytest.mark.peer
+@pytest.mark.long
+def test_a_known_bug_of_nats_server_is_recognised_and_has_a_reproduction(monkeypatch: pytest.MonkeyPatch) -> None:
+    """STREAM.PEER.REMOVE empties a stream with one replica."""
+    command = f"{shlex.quote(str(find_nats_server()))} -c {{config}}"
+    with closing(Processes(THREE, command)) as servers:
+        servers.launch()
+        comparison = Comparison(servers, DEFAULT)
+        assert comparison.is_nats_server
+        assert [comparison.begin(), comparison.play(create()), comparison.play(PUBLISH)] == [[], [], []]
+        monkeypatch.setattr(comparison, "_patience", 2 * SECOND)
+        difference, *_ = comparison.play(REMOVE_LEADER)
+    bug, failure = known_bugs.match_in_cluster(difference), failures.of_cluster(difference)
+    assert bug is not None
+    assert (bug.id, failure.severity) == ("cluster-peer-remove-empties", Severity.DATA)
+    test = scripts.test_of(failure, None)
+    assert test is not None
+    assert attempt(test, None, None).result is Result.UNDECIDED
+
+
+@pytest.mark.long
+def test_refjs_processes_behave_like_the_cores() -> None:
+    """The processes add real routes, INFO messages, signals and monitoring pages."""
+    steps = [create(num_replicas=3), PUBLISH, Action(do=Verb.LAME_DUCK, server=LEADER + "S"), PUBLISH]
+    known: list[Deviation] = []
+    player = ClusterPlayer(REFJS, DEFAULT)
+    player.note_known = known.append
+    found = player.replay(ClusterTrace(layout=THREE, actions=[*steps, Action(do=Verb.START_EMPTY, server=ABSENTEE)]))
+    assert (found and sentence(found), known) == (None, [])
+
+
+@pytest.mark.peer
+@pytest.mark.slow
+def test_a_hunt_of_the_clustering_level_operates_clusters(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """The search ends with its budget, and has no internal error."""
+    start, report = f"{shlex.quote(str(find_nats_server()))} -c {{config}}", tmp_path / "report.json"
+    main(
+        [
+            "conform",
+            "hunt",
+            "--start",
+            start,
+            "--level",
+            "clustering",
+            "--random-only",
+            "--budget",
+            "40s",
+            "--json",
+            str(report),
+        ]
+    )
+    assert " on clusters." in capsys.readouterr().out
+    assert json.loads(report.read_text())["internal_errors"] == []
