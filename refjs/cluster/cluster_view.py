@@ -57,6 +57,8 @@ class GroupedClusterView(ClusterView):
         """The Raft groups of streams whose restore from a backup failed, and which the meta leader must delete."""
         self.consumer_lists: dict[str, ConsumerList] = {}
         """The lists that ``accounts.consumer_lists`` maintains."""
+        self.changed_consumers: list[tuple[str, str, str]] = []
+        """The arguments of ``note_consumer`` in the current turn."""
         self._old_streams: set[str] | None = None
         """The groups of all streams that existed when this server first caught up with the metadata."""
 
@@ -123,8 +125,14 @@ class GroupedClusterView(ClusterView):
     def without_leader(self) -> bool:
         return self._logs.groups[META].is_leaderless()
 
-    def knows_leader(self) -> bool:
-        return self._logs.groups[META].raft.leader != ""
+    def meta_leader(self) -> str:
+        return self._logs.groups[META].raft.leader
+
+    def honours_deciders(self) -> bool:
+        return not any(self._roster.lacks(each, Capability.DECIDERS) for each in self._roster.others)
+
+    def note_consumer(self, account: str, stream: str, consumer: str) -> None:
+        self.changed_consumers.append((account, stream, consumer))
 
     def last_consumers(self, assignment: AssignStream) -> ConsumerList | None:
         return self.consumer_lists.get(assignment.group)

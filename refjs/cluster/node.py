@@ -193,6 +193,8 @@ class Node:
         flushed = self.broker.flush()
         if flushed:
             effects += flushed
+        if self._cluster_view.changed_consumers:
+            self._accounts.consumer_lists.send_noted(self._cluster_view.changed_consumers)
         if self._accounts.usage.changed:
             self._accounts.usage.send_changes()
         if self._interest.has_changed or now >= self._interest.heartbeat_at:
@@ -278,7 +280,6 @@ class Node:
                 for group in self._logs.groups.values():  # A follower that loses its quorum still serves direct gets.
                     group.raft.beat_now(now)
                     group.touch()
-                self._accounts.consumer_lists.send_changes()
                 self.broker.take(event, now)
             case JetStreamSwitched():
                 raise AssertionError("JetStream cannot be enabled or disabled at run time in a cluster")

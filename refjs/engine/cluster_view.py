@@ -88,8 +88,16 @@ class ClusterView(ABC):
         """
 
     @abstractmethod
-    def knows_leader(self) -> bool:
-        """Return whether this server is in contact with a meta leader."""
+    def meta_leader(self) -> str:
+        """Return the name of the meta leader, or an empty string if this server knows of none."""
+
+    @abstractmethod
+    def honours_deciders(self) -> bool:
+        """Return whether no known server would act on a request that names another server as its decider."""
+
+    @abstractmethod
+    def note_consumer(self, account: str, stream: str, consumer: str) -> None:
+        """Note that a consumer was created or deleted, or with an empty name, that its stream has changed."""
 
     @abstractmethod
     def last_consumers(self, assignment: AssignStream) -> ConsumerList | None:
@@ -191,8 +199,14 @@ class SingleServer(ClusterView):
     def without_leader(self) -> bool:
         return True
 
-    def knows_leader(self) -> bool:
+    def meta_leader(self) -> str:
+        return ""
+
+    def honours_deciders(self) -> bool:
         return False
+
+    def note_consumer(self, account: str, stream: str, consumer: str) -> None:
+        pass
 
     def last_consumers(self, assignment: AssignStream) -> None:
         return None

@@ -26,6 +26,7 @@ from refjs.account.route import AccountReceivers, Route
 from refjs.account.subscription import AccountLink, Subscription
 from refjs.engine.backlog import SHORT_CHAIN, Backlog
 from refjs.engine.connection import Connection, LeafOrigin
+from refjs.engine.decider import ANY_LEADER, Decider, read_decider
 from refjs.engine.message_trace import (
     LEAF,
     NOT_FOLLOWED,
@@ -205,8 +206,9 @@ class Distribution:
 
     def _send_to_peers(self) -> None:
         router = self._router
-        if router.withheld is self.message:
-            return
+        if router.addressed is self.message:
+            for queues in self._peers.values():
+                queues.append(router.addressee.as_queue())
         message = self.message.sent_to(self.message.target)
         message.origin = None  # a local connection is meaningless on another server
         describe = router.describe_client
@@ -303,8 +305,11 @@ class Router:
         """The ``RouteTo.client`` of the routed message that is being delivered."""
         self.describe_client: Callable[[str, Message], str] | None = None
         """Returns the client details that another server needs for the advisory about an API request."""
-        self.withheld: Message | None = None
-        """The latest message that ``withhold`` has kept from the other servers."""
+        self.addressed: Message | None = None
+        self.addressee = ANY_LEADER
+        """The latest message that was passed to ``address``, and its decider."""
+        self._routed_queues: list[bytes] | None = None
+        """The queue groups of the routed message that is being delivered."""
         self.observer: Observer | None = None
         """The receiver of reports about what the server does. Only a test server has an observer."""
 
@@ -425,24 +430,39 @@ class Router:
         trace.leave_import()
         return received
 
-    def withhold(self, message: Message) -> bool:
-        """Keep the message that a service is receiving from the other servers, unless they have their own copies.
+    def find_decider(self, message: Message) -> Decider | None:
+        """Return the decider of the API request that a service is receiving, or None if this server may name one.
 
-        Return whether no other server gets the message.
+        Only the server of a client or leaf node may. A hub sends its request to several servers.
         """
+        if self._depth or self.trace is not None:
+            return ANY_LEADER
+        if self._routed_queues is not None:
+            return read_decider(self._routed_queues)
         origin = message.origin
         is_first = (
             not origin.is_hub if isinstance(origin, LeafOrigin) else origin is not None or self.requester is not None
         )
-        if is_first and not self._depth:
-            self.withheld = message
-        return self.withheld is message
+        return None if is_first else ANY_LEADER
+
+    def address(self, message: Message, decider: Decider) -> None:
+        """Name the decider in the copies of the API request that a service is receiving."""
+        self.addressed, self.addressee = message, decider
+
+    def pass_on(self, account: Account, message: Message, server: str) -> None:
+        """Send a routed API request to the other servers again, with a new decider."""
+        queue = Decider(server, is_passed_on=True).as_queue()
+        members = account.route(message.target).plain
+        for peer in dict.fromkeys([each.peer for each in members if each.peer and each.leaf_cluster is None]):
+            routed = RouteTo(peer, account.name, message, [queue])
+            routed.client = self.remote_speaker
+            self.routed.append(routed)
 
     def receive_routed(self, account: Account, routed: RouteTo) -> None:
         """Deliver a message from another server to local subscribers and to one member of each listed queue group."""
-        self.remote_speaker = routed.client
+        self.remote_speaker, self._routed_queues = routed.client, routed.queues
         self._deliver_routed(account, routed)
-        self.remote_speaker = ""
+        self.remote_speaker, self._routed_queues = "", None
 
     def _deliver_routed(self, account: Account, routed: RouteTo) -> None:
         message = routed.message
@@ -450,6 +470,11 @@ class Router:
         traffic.in_msgs += 1
         traffic.in_bytes += len(message.body)
         route = account.route(message.target)
+        if routed.queues and read_decider(routed.queues).is_passed_on:
+            for subscription in route.plain:
+                if subscription.local and subscription.sink is not None:
+                    self.give(subscription, message)
+            return
         if not route.spreads:  # all subscriptions are local, and none is in a queue group
             for subscription in route.plain:
                 self.give(subscription, message)

@@ -154,6 +154,10 @@ class AssignStream:
         origin = [] if self.move is None else self.move.origin
         return self.peers + [peer for peer in origin if peer not in self.peers]
 
+    def is_moving_to(self, server: str) -> bool:
+        """Return whether a move is in progress, and the server had no replica before it."""
+        return self.move is not None and server not in self.move.origin
+
     def is_kept_by(self, server: str, newest: int) -> bool:
         """Return whether a server keeps its replica. ``newest`` is the latest revision that the replica has seen.
 
@@ -168,7 +172,7 @@ class AssignStream:
         metadata that lists it as a founding member of a group that it has since left. It must rejoin as a new member,
         because the other members may have voted and stored entries in the meantime.
         """
-        joins = placed_in > self.revision or has_left or (self.move is not None and server not in self.move.origin)
+        joins = placed_in > self.revision or has_left or self.is_moving_to(server)
         return server in self.initial_members and not joins
 
 

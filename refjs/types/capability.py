@@ -34,6 +34,8 @@ class Capability(Enum):
     """The log entries with ``DeleteConsumer.keeps_messages`` and ``PublishBatch.admits_rollups``."""
     SESSIONS = "sessions"
     """The note with pins and fast batches (``cluster.handover``), and repeated pulls (``cluster.pull_recovery``)."""
+    DECIDERS = "deciders"
+    """API requests that name the only server that may act on them (``engine.decider``)."""
 
 
 Capabilities: TypeAlias = frozenset[Capability]

@@ -105,7 +105,11 @@ def hide_lame_duck(target: Cores, monkeypatch: pytest.MonkeyPatch) -> None:
     [
         (lose_disks, [create(), PUBLISH, Action(do=Verb.RESTART, server=LEADER + "S")], "restart the leader of S"),
         (ignore_tags, [create(placement={"tags": ["b"]})], '`cluster.servers` was ["n1"] in STREAM.INFO of S'),
-        (always_healthy, [create(num_replicas=2), Action(do=Verb.KILL, server=LEADER + "S")], "200 in /healthz of n"),
+        (
+            always_healthy,
+            [create(num_replicas=2), PUBLISH, Action(do=Verb.KILL, server=LEADER + "S")],
+            "200 in /healthz of n",
+        ),
         (hide_lame_duck, [Action(do=Verb.LAME_DUCK, server="n1")], "put n1 into lame duck mode"),
     ],
     ids=lambda each: getattr(each, "__name__", ""),

@@ -1,7 +1,8 @@
 """Tells the servers without a replica which consumers a stream has, so that they can list them while it is offline.
 
-Consumers are stored in the log of their stream, and not in the metadata. A stream's leader therefore sends the changes
-with each status message. The lists are kept only in memory, and a restarted server gets them from the other servers.
+Consumers are stored in the log of their stream, and not in the metadata. A stream's leader therefore reports each new
+or deleted consumer at once, and all other changes with its next status message. The lists are kept only in memory, and
+a restarted server gets them from the other servers.
 """
 
 from __future__ import annotations
@@ -37,19 +38,40 @@ class ConsumerLists(NoteReceiver):
         sent, self._sent = self._sent, {}
         for streams in () if jetstream is None else jetstream.streams.values():
             for host in streams.hosts.values():
-                if host.leading and any(peer not in host.assignment.peers for peer in peers):
+                if _is_reported(host, peers):
                     self._report(host, sent.get(host.assignment.group), peers)
 
-    def _report(self, host: StreamHost, before: dict[str, ConsumerConfig] | None, peers: list[ServerId]) -> None:
-        group, consumers = host.assignment.group, host.replica.consumers
-        self._sent[group] = now = {name: each.config for name, each in consumers.items() if not each.config.direct}
-        if now == before:
-            return
-        changed = [name for name, config in now.items() if before is None or before.get(name) is not config]
-        added = {name: (consumers[name].created, encode_config(now[name])) for name in changed}
-        removed = [name for name in before or () if name not in now]
-        self._apply(group, added, removed, is_complete=before is None)
-        self._send(peers, group, added, removed, is_complete=before is None)
+    def send_noted(self, noted: list[tuple[str, str, str]]) -> None:
+        """Report the consumers in ``noted``, each given by account, stream and name, and empty the list."""
+        jetstream, peers = self._broker.jetstream, list(self._notes.peers)
+        for account, stream, name in noted:
+            streams = None if jetstream is None else jetstream.streams.get(account)
+            host = None if streams is None else streams.hosts.get(stream)
+            if host is not None and _is_reported(host, peers):
+                self._report(host, self._sent.get(host.assignment.group), peers, [name])
+        noted.clear()
+
+    def _report(
+        self,
+        host: StreamHost,
+        sent: dict[str, ConsumerConfig] | None,
+        peers: list[ServerId],
+        names: list[str] | None = None,
+    ) -> None:
+        """Report how the consumers ``names``, or else all consumers, differ from what has been ``sent``."""
+        group, consumers, is_complete = host.assignment.group, host.replica.consumers, sent is None
+        self._sent[group] = known = {} if sent is None else sent
+        added: ConsumerList = {}
+        removed: list[str] = []
+        for name in [*consumers, *known] if names is None or is_complete else names:
+            consumer = consumers.get(name)
+            if consumer is None and known.pop(name, None) is not None:
+                removed.append(name)
+            elif consumer is not None and not consumer.config.direct and known.get(name) is not consumer.config:
+                known[name], added[name] = consumer.config, (consumer.created, encode_config(consumer.config))
+        if added or removed or is_complete:
+            self._apply(group, added, removed, is_complete=is_complete)
+            self._send(peers, group, added, removed, is_complete=is_complete)
 
     def _send(
         self, peers: list[ServerId], group: str, added: ConsumerList, removed: list[str], *, is_complete: bool
@@ -99,3 +121,7 @@ class ConsumerLists(NoteReceiver):
             groups = set() if jetstream is None else {each.group for each in jetstream.assignments()}
             for group in [group for group in self._lists if group not in groups]:
                 del self._lists[group]
+
+
+def _is_reported(host: StreamHost, peers: list[ServerId]) -> bool:
+    return host.leading and any(peer not in host.assignment.peers for peer in peers)

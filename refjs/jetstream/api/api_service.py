@@ -8,10 +8,12 @@ listing streams. A request on an unknown API subject gets no reply (ERR-GEN-006)
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 from typing import TYPE_CHECKING, Final, TypeAlias, final
 
 from refjs.account.sharing_rules import service_name
 from refjs.account.subscription import Subscription
+from refjs.engine.decider import ANY_LEADER, Decider
 from refjs.engine.engine import Engine
 from refjs.errors import table
 from refjs.errors.table import ApiError
@@ -46,6 +48,9 @@ _DIRECTIVES: Final = ("META.", "SERVER.", "ACCOUNT.PURGE.", "ACCOUNT.STREAM.")
 
 _ANSWERED_BY_STREAM_LEADER: Final = ("stream_create_response", "stream_update_response", "stream_restore_response")
 """The responses that any server may have to send and audit, although the meta leader handles the request."""
+
+_READING: Final = ("INFO", "NAMES", "LIST", "GET")
+"""The last words of the requests that change nothing, which any leader may answer."""
 
 _ANY_NUMBER: Final = -1
 
@@ -194,45 +199,75 @@ class ApiService:
 
     def receive(self, message: Message) -> bool:
         """Dispatch a message on ``$JS.API.>`` to its handler if this server is responsible for replying."""
-        return self._dispatch(message, was_queued=False)
-
-    def _resume(self, message: Message) -> bool:
-        return self._dispatch(message, was_queued=True)
-
-    def _dispatch(self, message: Message, *, was_queued: bool) -> bool:
-        subject = message.subject
-        if subject.startswith(_UNSERVED):
+        if message.subject.startswith(_UNSERVED):
             return self._hears_all
+        return self._dispatch(message, self._engine.router.find_decider(message))
+
+    def _dispatch(self, message: Message, decider: Decider | None) -> bool:
+        """Handle a request. If ``decider`` is None, this server may still name one in the copies that it routes."""
+        subject = message.subject
         if not self._enabled and self._is_borrowed():
             return False
-        if self._streams.request_order.holds(self._engine.router, message, self._resume):
+        if self._streams.request_order.holds(
+            self._engine.router, message, partial(self._dispatch, decider=decider or ANY_LEADER)
+        ):
             return True
         tokens = subject.decode("utf-8", "replace").split(".")[_PREFIX_TOKENS:]
         if self._streams.account is self._engine.accounts.system and tokens != ["INFO"]:
             return self._refuse_system(tokens, message)
         for endpoint in self._for_meta:
             if _fits(endpoint, tokens):
-                # Any server replies if the cluster has had no metadata leader for a long time (CLU-MET-005).
-                if self._meta.leads() or self._engine.cluster_view.without_leader():
-                    refusal = None if self._meta.leads() else table.CLUSTER_NOT_AVAIL
-                    self._serve(endpoint, tokens, message, refusal)
-                elif endpoint.kind in _ANSWERED_BY_STREAM_LEADER:
-                    self._record_for_audit(tokens, message)
+                self._serve_for_meta(endpoint, tokens, message, decider)
                 return True
         for endpoint in self._for_stream:
             if _fits(endpoint, tokens):
-                self._serve_for_stream(endpoint, tokens, message, was_queued=was_queued)
+                self._serve_for_stream(endpoint, tokens, message, decider)
                 break
         return True
 
-    def _serve_for_stream(self, endpoint: _Endpoint, tokens: list[str], message: Message, *, was_queued: bool) -> None:
-        """Serve a request about one stream if this server must reply. A queued request has already been routed."""
+    def _serve_for_meta(
+        self, endpoint: _Endpoint, tokens: list[str], message: Message, decider: Decider | None
+    ) -> None:
+        find = self._request_owner.find_meta_decider
+        decider = decider or self._name_decider(endpoint, message, find)
+        is_allowed = decider.server in ("", self._engine.options.server_name)
+        # Any server replies if the cluster has had no metadata leader for a long time (CLU-MET-005).
+        if is_allowed and (self._meta.leads() or self._engine.cluster_view.without_leader()):
+            self._serve(endpoint, tokens, message, None if self._meta.leads() else table.CLUSTER_NOT_AVAIL)
+            return
+        if endpoint.kind in _ANSWERED_BY_STREAM_LEADER:
+            self._record_for_audit(tokens, message)
+        if is_allowed and decider.server:
+            self._pass_on(message, decider, find)
+
+    def _serve_for_stream(
+        self, endpoint: _Endpoint, tokens: list[str], message: Message, decider: Decider | None
+    ) -> None:
         owner, words, stream = self._request_owner, ".".join(endpoint.words), tokens[len(endpoint.words)]
-        refusal = None if was_queued else owner.why_withheld(words, stream)
-        if refusal is not None and self._engine.router.withhold(message):
+        find = partial(owner.find_decider, stream)
+        decider = decider or self._name_decider(endpoint, message, find)
+        if decider.server not in ("", self._engine.options.server_name):
+            return
+        if decider.server and (refusal := owner.why_offline(words, stream)):
             self._serve(endpoint, tokens, message, refusal)
         elif owner.answers_for(stream):
             self._serve(endpoint, tokens, message, owner.why_unable(words, stream, tokens[-1]))
+        elif decider.server:
+            self._pass_on(message, decider, find)
+
+    def _name_decider(self, endpoint: _Endpoint, message: Message, find: Callable[[], str]) -> Decider:
+        if self._is_standalone or not self._enabled or endpoint.words[-1] in _READING:
+            return ANY_LEADER
+        decider = Decider(find())
+        if decider.server:
+            self._engine.router.address(message, decider)
+        return decider
+
+    def _pass_on(self, message: Message, decider: Decider, find: Callable[[], str]) -> None:
+        """Pass on a request that this server cannot decide. The second server to do so names no decider."""
+        self._engine.router.pass_on(
+            self._streams.account, message, "" if decider.is_passed_on or not self._enabled else find()
+        )
 
     def _refuse_system(self, tokens: list[str], message: Message) -> bool:
         """Reject a system account request unless it is a cluster administration request (STR-API-003, STR-API-013)."""

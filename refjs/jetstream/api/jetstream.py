@@ -19,6 +19,7 @@ from refjs.jetstream.api.account_streams import AccountStreams
 from refjs.jetstream.api.api_queue import ApiQueue
 from refjs.jetstream.api.api_service import ApiService
 from refjs.jetstream.api.metadata_log import Done, MetadataCompaction
+from refjs.jetstream.api.request_owner import is_joining
 from refjs.jetstream.api_level import why_unsupported
 from refjs.replica.metadata_entries import (
     AssignStream,
@@ -549,7 +550,7 @@ class JetStream(AccountWatcher):
         """Answer the metadata leader's query ``about`` for ``account``'s streams that have no other leader."""
         streams = self.streams.get(account)
         hosts, view = [] if streams is None else streams.hosts.values(), self._engine.cluster_view
-        led = [host for host in hosts if host.leading or (host.replica.revision and view.leaderless(host.assignment))]
+        led = [host for host in hosts if host.leading or (view.leaderless(host.assignment) and not is_joining(host))]
         from refjs.jetstream.api import leader_info
 
         return [(host.name, leader_info.of(host, about)) for host in led]

@@ -4,8 +4,9 @@ Normally the stream leader replies to a request about a stream. If a stream has 
 answer STREAM.INFO and reject all other requests. If all replicas are offline or the stream does not exist, the metadata
 leader replies with an error.
 
-Every server gets a copy of a request, and a server that seems offline may act on its copy later. A request that would
-change an offline stream is therefore refused by the client's own server, which then does not route it (CLU-RD-006).
+Every server gets a copy of a request, and a copy can arrive after its receiver has become the leader. The client's own
+server therefore names one decider for a request that changes something, and the other servers ignore their copies
+(CLU-RD-006).
 """
 
 from __future__ import annotations
@@ -18,6 +19,7 @@ from refjs.errors.table import ApiError
 from refjs.jetstream.api import offline_consumers
 from refjs.jetstream.api.account_streams import AccountStreams
 from refjs.jetstream.api.metadata_log import MetadataLog
+from refjs.replica.metadata_entries import AssignStream
 
 if TYPE_CHECKING:
     from refjs.jetstream.streams.stream_host import StreamHost
@@ -47,24 +49,48 @@ class RequestOwner:
             return True
         known = self._streams.assignments.get(stream)
         if known is not None and host is not None:
-            if self._is_joining(host):  # It has no messages yet, so it leaves the reply to any server that has.
+            if is_joining(host):  # It has no messages yet, so it leaves the reply to any server that has.
                 origin = [] if known.move is None else known.move.origin
                 return cluster_view.leaderless(known) and not any(cluster_view.is_online(each) for each in origin)
             return cluster_view.leaderless(known) or self._answers_for_unusable(stream)
         speaks_for_all = self._meta.leads() or cluster_view.without_leader()
         return speaks_for_all and (known is None or cluster_view.all_offline(known))
 
-    def why_withheld(self, words: str, stream: str) -> ApiError | None:
-        """Return the error for a request that would change an offline stream, or None for any other request."""
-        view, known = self._engine.cluster_view, self._streams.assignments.get(stream)
-        if words in _READS or known is None or not view.knows_leader() or not view.all_offline(known):
-            return None
-        return _why_offline(words)
+    def find_meta_decider(self) -> str:
+        """Return the server that can decide a request about the metadata, or an empty string if none is known."""
+        return self._confirmed(self._engine.cluster_view.meta_leader(), is_ours=self._meta.leads())
 
-    def _is_joining(self, host: StreamHost) -> bool:
-        """Return whether a stream is moving to this server, which has not received anything yet."""
-        move = host.assignment.move
-        return move is not None and not host.replica.revision and self._engine.options.server_name not in move.origin
+    def find_decider(self, stream: str) -> str:
+        """Return the server that can decide a request about ``stream``, or an empty string if none is known."""
+        known, host = self._streams.assignments.get(stream), self._streams.hosts.get(stream)
+        if known is None:
+            return self.find_meta_decider()
+        is_ours = (host is not None and host.leading) or self._is_offline(known)
+        return self._confirmed("" if is_ours else self._find_leader(known), is_ours=is_ours)
+
+    def _confirmed(self, leader: str, *, is_ours: bool) -> str:
+        view, me = self._engine.cluster_view, self._engine.options.server_name
+        if not view.honours_deciders():
+            return ""
+        return me if is_ours else leader if leader != me and view.is_online(leader) else ""
+
+    def _find_leader(self, known: AssignStream) -> str:
+        """Return a stream's leader. After a handover, its subscriptions arrive before its first Raft message."""
+        holders, subjects = known.holders(), self._streams.configs[known.name].subjects
+        if len(holders) == 1:
+            return holders[0]
+        subject = subjects[0].encode() if subjects else b""
+        members = self._streams.account.route(subject).plain if subject else []
+        subscribed = {each.peer for each in members if each.subject == subject and each.peer in holders}
+        return subscribed.pop() if len(subscribed) == 1 else self._engine.cluster_view.leader_of(known)
+
+    def _is_offline(self, known: AssignStream) -> bool:
+        return self._engine.cluster_view.meta_leader() != "" and self._engine.cluster_view.all_offline(known)
+
+    def why_offline(self, words: str, stream: str) -> ApiError | None:
+        """Return the error with which its decider refuses a request about an offline stream, or None."""
+        known = self._streams.assignments.get(stream)
+        return _why_offline(words) if known is not None and self._is_offline(known) else None
 
     def _answers_for_unusable(self, stream: str) -> bool:
         """Return whether this server is the leader or only replica of a stream that it cannot serve (STR-INF-015)."""
@@ -90,7 +116,7 @@ class RequestOwner:
             # A stream does not exist for clients until its restore completes (STR-RST-004).
             return None if host.restoring is None else table.STREAM_NOT_FOUND
         reason = self._streams.offline.get(stream)
-        if reason is None and self._is_joining(host):
+        if reason is None and is_joining(host):
             return _why_offline(words) if words in _READS else table.CLUSTER_NOT_AVAIL
         if reason is None and not self._engine.cluster_view.damaged(host.assignment):
             return None if words == _SHOWN else table.CLUSTER_NOT_AVAIL
@@ -98,7 +124,7 @@ class RequestOwner:
 
     def _can_list(self, stream: str) -> bool:
         """Return whether this server can list the consumers of a stream that has no leader."""
-        if stream in self._streams.offline or not self._engine.cluster_view.knows_leader():
+        if stream in self._streams.offline or not self._engine.cluster_view.meta_leader():
             return False
         return offline_consumers.find_names(self._engine, self._streams, stream) is not None
 
@@ -116,3 +142,8 @@ class RequestOwner:
 
 def _why_offline(words: str) -> ApiError:
     return _GONE.get(words, table.STREAM_OFFLINE)
+
+
+def is_joining(host: StreamHost) -> bool:
+    """Return whether a stream is moving to this server, which has not received anything yet."""
+    return not host.replica.revision and host.assignment.is_moving_to(host.engine.options.server_name)

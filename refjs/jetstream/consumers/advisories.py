@@ -47,6 +47,7 @@ class Advisories:
     def stream_action(self, action: str) -> None:
         """Announce that the stream was created, modified or deleted (EVT-ADV-002)."""
         word = {"create": "CREATED", "modify": "UPDATED", "delete": "DELETED"}[action]
+        self._engine.cluster_view.note_consumer(self._account.name, self._stream, "")
         self._advise(f"STREAM.{word}.{self._stream}", "stream_action", [("stream", self._stream), ("action", action)])
 
     def snapshot_create(self, state: StreamState, client: str) -> None:
@@ -77,6 +78,7 @@ class Advisories:
 
     def consumer_action(self, consumer: str, action: str) -> None:
         """Announce that a consumer was created or deleted (EVT-ADV-003)."""
+        self._engine.cluster_view.note_consumer(self._account.name, self._stream, consumer)
         word = {"create": "CREATED", "delete": "DELETED"}[action]
         members: list[Member] = [("stream", self._stream), ("consumer", consumer), ("action", action)]
         self._advise(f"CONSUMER.{word}.{self._stream}.{consumer}", "consumer_action", members)

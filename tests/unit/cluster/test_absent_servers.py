@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from refjs.cluster.events import Retiring
-from refjs.cluster.messages import PeerMessage
+from refjs.cluster.messages import GroupMessage, PeerMessage
 from refjs.engine.router import RouteTo
 from refjs.types.units import SECOND
 from tests.support.cluster_net import Client, ClusterNet, cluster
@@ -92,6 +92,39 @@ def test_a_late_copy_of_a_served_request_is_dropped_by_a_server_that_has_become_
     assert messages(client) == 1
 
 
+@pytest.mark.req("CLU-RD-006")
+def test_a_late_copy_of_a_refused_request_is_ignored_by_the_leader_of_a_new_stream() -> None:
+    """The stream does not exist when the consumer is requested, and is created while the copy is still on its way."""
+    net = cluster(tags={"n3": ["late"]})
+    net.crown("n1")
+    client, held = net.connect("n2"), list[PeerMessage]()
+
+    def loses(_source: str, target: str, message: PeerMessage) -> bool:
+        held.extend([message] if target == "n3" and isinstance(message, RouteTo) else [])
+        return message in held
+
+    net.loses = loses
+    assert code_of(client.api("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"name": "C"}})) == 10059
+    net.loses = lambda *_: False
+    client.api("STREAM.CREATE.S", {"name": "S", "placement": {"tags": ["late"]}})
+    net.deliver("n3", *held)
+    assert client.api("CONSUMER.NAMES.S")["consumers"] == []
+
+
+@pytest.mark.req("CLU-RD-006")
+def test_a_server_that_lags_behind_the_metadata_gets_its_request_passed_on() -> None:
+    """The request is served once, and a subscriber to the API's subjects sees it once."""
+    net = cluster(tags={"n3": ["a"]})
+    net.crown("n1")
+    client, spy = net.connect("n2"), net.connect("n3")
+    net.loses = lambda _source, target, message: target == "n2" and isinstance(message, GroupMessage)
+    client.api("STREAM.CREATE.S", {"name": "S", "placement": {"tags": ["a"]}})
+    client.store("S", b"x")
+    spy.sub("$JS.API.STREAM.PURGE.*")
+    net.run(SECOND // 10)
+    assert (client.api("STREAM.PURGE.S")["purged"], len(spy.take())) == (1, 1)
+
+
 @pytest.mark.req("CLU-RD-004")
 @pytest.mark.parametrize("restarts", [False, True])
 def test_the_consumers_of_an_offline_stream_are_listed_and_counted(restarts: bool) -> None:  # noqa: FBT001
@@ -100,9 +133,8 @@ def test_the_consumers_of_an_offline_stream_are_listed_and_counted(restarts: boo
     client = net.connect(others[1])
     client.api("CONSUMER.CREATE.S.D", {"stream_name": "S", "config": {"durable_name": "D"}})
     client.api("CONSUMER.CREATE.S.E", {"stream_name": "S", "config": {"durable_name": "E"}})
-    net.run(3 * SECOND)
     client.api("CONSUMER.DELETE.S.D")
-    net.run(3 * SECOND)
+    net.run(SECOND // 100)
     net.stop(holder)
     if restarts:
         net.reconnect(others[0])
