@@ -125,15 +125,19 @@ class AccountQuota:
             return self.check_reserved(config, with_proposed=with_proposed)
         return refused
 
-    def check_update(self, config: StreamConfig) -> ApiError | None:
-        """Return an error if the limits do not allow an update. Scaling changes the tier (CLU-CHG-008)."""
+    def has_limits_for(self, config: StreamConfig) -> bool:
+        """Return whether the account has limits for a stream's replica count. With tiers, it may have none."""
+        return not self._tiers or tier_name(config.num_replicas) in self._tiers
+
+    def check_tier_change(self, config: StreamConfig) -> ApiError | None:
+        """Return an error if scaling would put a stream into a tier that is missing or full (CLU-CHG-008)."""
         replicas = config.num_replicas
         if self._tiers and replicas != self.assigned.configs[config.name].num_replicas:
-            if tier_name(replicas) not in self._tiers:
+            if not self.has_limits_for(config):
                 return table.NO_LIMITS
             if 0 < self._limits_of(replicas).max_streams <= self.assigned.counts.get(replicas, 0):
                 return table.MAXIMUM_STREAMS_LIMIT
-        return self.check_reserved(config)
+        return None
 
     def check_stream(self, config: StreamConfig) -> ApiError | None:
         """Return an error if a stream configuration violates one of the account's per-stream limits."""

@@ -43,6 +43,7 @@ class Verb(StrEnum):
     REQUEST = "request"
     PUBLISH = "publish"
     FETCH = "fetch"
+    RESTORE = "restore"
     STOP = "stop"
     KILL = "kill"
     LAME_DUCK = "lame duck"
@@ -90,6 +91,8 @@ class Action(_Record, frozen=True, kw_only=True):
     subject: str = ""
     json: Json = None
     count: int = 1
+    headers: dict[str, str] = {}
+    """The headers of each published message. With ``Nats-Batch-Id``, the messages form an atomic batch."""
     tags: tuple[str, ...] = ()
     via: Via = Via.OWNER
     entry: int = 0
@@ -120,7 +123,8 @@ _PHRASES: Final = {
     Verb.PAUSE: "pause {server} for ten seconds",
     Verb.RELOAD: "reload {server} with the tags {tags}",
     Verb.ADD: "add a server with the tags {tags}",
-    Verb.PUBLISH: "publish to {subject} (count {count}){via}",
+    Verb.PUBLISH: "publish to {subject} (count {count}){headers}{via}",
+    Verb.RESTORE: "back up, delete and restore stream {subject}",
     Verb.FETCH: "fetch from {subject} and acknowledge (batch {count}){via}",
     Verb.REQUEST: "request {subject}{body}{via}",
 }
@@ -135,6 +139,7 @@ def phrase_of(action: Action) -> str:
         subject=action.subject.removeprefix("$JS.API.").removeprefix("CONSUMER.MSG.NEXT.").replace(ACCOUNT, OWNER),
         count=action.count,
         body=body,
+        headers=f" with the headers {json.dumps(action.headers)}" * bool(action.headers),
         via="" if action.via is Via.OWNER else f" through the {action.via.value}",
     )
 

@@ -158,7 +158,7 @@ class Comparison:
         placements = dict(self._turns[-1].placements) if self._turns else {}
         end = target.servers.now() + patience
         while True:
-            target.wait(_POLL if action.do is Verb.REQUEST else 0)
+            target.wait(_POLL if action.do in (Verb.REQUEST, Verb.RESTORE) else 0)
             infos = target.request(target.connect(target.up[0]), requests, SECOND)
             groups = {name: field(info, "cluster") for name, info in zip(names, infos, strict=True)}
             placements |= {

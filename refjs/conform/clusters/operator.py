@@ -5,12 +5,13 @@ from __future__ import annotations
 import json
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from itertools import count
 from typing import Final, final
 
 from refjs.conform.clusters.actions import ACCOUNT, IMPORTED_API, IMPORTER, OWNER, SERVER, Action, Verb, Via
 from refjs.conform.clusters.servers import LEAF, Servers
-from refjs.conform.frames import status_of, text_of
+from refjs.conform.frames import bytes_of, header_block_of, status_of, text_of
 from refjs.conform.limits import is_too_deep
 from refjs.conform.link import TargetError
 from refjs.conform.matching import Json
@@ -55,7 +56,7 @@ class Operator:
         self.wait(0)
         self.advisories.clear()
         match action.do:
-            case Verb.REQUEST | Verb.PUBLISH | Verb.FETCH:
+            case Verb.REQUEST | Verb.PUBLISH | Verb.FETCH | Verb.RESTORE:
                 return self._act_as_client(action, server)
             case Verb.LAME_DUCK:
                 return self._retire(server)
@@ -100,7 +101,9 @@ class Operator:
         if action.do is Verb.FETCH:
             return self._fetch(conn, subject, action.count)
         if action.do is Verb.PUBLISH:
-            return self.request(conn, [(subject, b"message")] * action.count, _TIMEOUT)[-1]
+            return self._publish(conn, action)
+        if action.do is Verb.RESTORE:
+            return self._restore(conn, subject)
         body = "" if action.json is None else json.dumps(action.json).replace(SERVER, server)
         return self.request(conn, [(subject, body.encode())], _TIMEOUT)[0]
 
@@ -116,6 +119,49 @@ class Operator:
         end, probe = self.servers.now() + _TIMEOUT, [(self._subject(f"{API}STREAM.NAMES", Via.LEAF), b"")]
         while self.request(conn, probe, SECOND) == [{"error": {"code": NO_RESPONDERS}}] and self.servers.now() < end:
             self.wait(_POLL)
+
+    def _publish(self, conn: str, action: Action) -> Json:
+        """Publish messages, and return the response to the last one."""
+        for number in range(1, action.count + 1):
+            headers = {name: [value] for name, value in action.headers.items()}
+            if "Nats-Batch-Id" in headers:
+                headers["Nats-Batch-Sequence"] = [str(number)]
+                headers |= {"Nats-Batch-Commit": ["1"]} if number == action.count else {}
+            inbox = self._ask(conn, action.subject, b"message", header_block_of(headers) if headers else b"")
+            self.wait(_TIMEOUT, partial(self._responses.__contains__, inbox))
+            response = _json_of(self._responses.pop(inbox, None))
+            if response is None or number == action.count:
+                return response
+        return None
+
+    def _restore(self, conn: str, stream: str) -> Json:
+        """Back up a stream, delete it and restore it. Return the first response that is not a success, or the last."""
+        target = f"{_inbox(conn).decode()}.backup"
+        self._deliveries.clear()
+        body = json.dumps({"deliver_subject": target}).encode()
+        (backup,) = self.request(conn, [(f"{API}STREAM.SNAPSHOT.{stream}", body)], _TIMEOUT)
+        if not isinstance(backup, dict) or "error" in backup:
+            return backup
+        if not self.wait(_TIMEOUT, lambda: any(not each.payload for each in self._deliveries)):
+            return None
+        chunks = [each.payload for each in self._deliveries]
+        self.request(conn, [(f"{API}STREAM.DELETE.{stream}", b"")], _TIMEOUT)
+        self.wait(SECOND)
+        (response,) = self.request(
+            conn,
+            [
+                (
+                    f"{API}STREAM.RESTORE.{stream}",
+                    json.dumps({name: backup.get(name) for name in ("config", "state")}).encode(),
+                )
+            ],
+            _TIMEOUT,
+        )
+        subject = response.get("deliver_subject") if isinstance(response, dict) else None
+        self.wait(_POLL)  # The subscription for the upload must reach this server.
+        for chunk in chunks if subject else ():
+            (response,) = self.request(conn, [(str(subject), chunk)], _TIMEOUT)
+        return response
 
     def _fetch(self, conn: str, subject: str, batch: int) -> Json:
         """Pull messages and acknowledge them. Return their stream sequences, or the status if there are none."""
@@ -172,9 +218,10 @@ class Operator:
         self.wait(timeout, lambda: all(each in self._responses for each in inboxes))
         return [_json_of(self._responses.pop(each, None)) for each in inboxes]
 
-    def _ask(self, conn: str, subject: str, body: bytes) -> bytes:
+    def _ask(self, conn: str, subject: str, body: bytes, block: bytes = b"") -> bytes:
         inbox = b"%b.%d" % (_inbox(conn), next(self._numbers))
-        self.servers.send(conn, wire.pub(subject.encode(), body, inbox))
+        target = bytes_of(subject)
+        self.servers.send(conn, wire.hpub(target, block, body, inbox) if block else wire.pub(target, body, inbox))
         return inbox
 
     def wait(self, duration: Nanos, done: Callable[[], bool] = lambda: False) -> bool:
@@ -204,10 +251,12 @@ class Operator:
                 message = subscription.waiting.popleft()[1]
                 if sid == _ADVISORIES:
                     self.advisories.add(text_of(message.subject))
-                elif message.subject.startswith(b"_INBOX."):
+                elif message.subject.startswith(b"_INBOX.") and not message.subject.endswith(b".backup"):
                     self._responses.setdefault(message.subject, message)
                 else:
                     self._deliveries.append(message)
+                    if message.reply and message.subject.endswith(b".backup"):
+                        self.servers.send(conn, wire.pub(message.reply, b""))
 
 
 def _inbox(conn: str) -> bytes:

@@ -22,6 +22,8 @@ class StreamFacts(NamedTuple):
     leader: str = ""
     consumers: Sequence[str] = ()
     last_seq: int = 0
+    has_small_consumer: bool = False
+    """Whether a consumer has fewer replicas than the stream, so that any of the stream's servers may have it."""
 
 
 @final
@@ -66,8 +68,12 @@ class Overview:
             self.streams[name] = facts._replace(leader=leader)
             if jetstream is not None:
                 replica = jetstream.streams[OWNER].hosts[name].replica
-                consumers, last_seq = sorted(replica.consumers), replica.stream.store.last_seq
-                self.streams[name] = facts._replace(leader=leader, consumers=consumers, last_seq=last_seq)
+                configs = {each.name: each.config for each in replica.consumers.values() if not each.config.direct}
+                self.streams[name] = self.streams[name]._replace(
+                    consumers=sorted(configs),
+                    last_seq=replica.stream.store.last_seq,
+                    has_small_consumer=any(0 < each.num_replicas < len(facts.peers) for each in configs.values()),
+                )
 
     def _read_metadata(self) -> None:
         node, before = self._cores.cluster.nodes[self.meta_leader], self.streams

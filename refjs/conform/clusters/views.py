@@ -26,7 +26,19 @@ UNAVAILABLE: Final = {"error": {"code": 503, "err_code": 10008, "description": "
 
 _UNAVAILABLE_CODES: Final = (10008, 10118, 10119)
 _VARYING: Final = frozenset(
-    {"ts", "time", "created", "first_ts", "last_ts", "last_active", "active", "pause_remaining", "metadata", "api"}
+    {
+        "ts",
+        "time",
+        "created",
+        "first_ts",
+        "last_ts",
+        "last_active",
+        "active",
+        "pause_remaining",
+        "metadata",
+        "api",
+        "lag",
+    }
 )
 _JSZ_FIELDS: Final = ("streams", "consumers", "messages", "bytes")
 _ADVISORY: Final = "$JS.EVENT.ADVISORY."
@@ -39,6 +51,8 @@ class Probe(NamedTuple):
 
     subject: str
     server: str = ""
+    ignored: str = ""
+    """A field of a monitoring page that may differ."""
 
     @property
     def name(self) -> str:
@@ -61,7 +75,8 @@ def probes_of(overview: Overview) -> Iterator[Probe]:
         yield from (Probe(f"{API}CONSUMER.{listing}.{stream}") for listing in ("NAMES", "LIST"))
     yield Probe(f"{API}STREAM.LIST")
     yield Probe(f"{API}INFO")
-    yield from (Probe(kind, server) for kind in (HEALTHZ, JSZ, INFO_MESSAGE) for server in overview.up)
+    ignored = "consumers" if any(each.has_small_consumer for each in overview.streams.values()) else ""
+    yield from (Probe(kind, server, ignored) for kind in (HEALTHZ, JSZ, INFO_MESSAGE) for server in overview.up)
     yield Probe(ADVISORIES)
 
 
@@ -115,13 +130,14 @@ class Viewer:
             return {"status": status}
         leader = self._role_of("", field(page, "meta_cluster", "leader"))
         meta = {"leader": leader, "cluster_size": field(page, "meta_cluster", "cluster_size")}
-        return {name: page.get(name) for name in _JSZ_FIELDS} | {"meta_cluster": meta}
+        return {name: page.get(name) for name in _JSZ_FIELDS if name != probe.ignored} | {"meta_cluster": meta}
 
     def _advisories(self) -> list[str]:
         kinds = [*_CHANGES, *["LEADER_ELECTED"] * (self._action.name in _ELECTING)]
         kinds += ["PAUSE"] * (self._action.name == "CONSUMER.PAUSE")  # A new leader may or may not repeat it.
         topics = [each.removeprefix(_ADVISORY).split(".") for each in self._operator.advisories]
-        wanted = [each for each in topics if each[1:2] and each[1] in kinds]
+        # The consumers of mirrors and sources have random names.
+        wanted = [each for each in topics if each[1:2] and each[1] in kinds and len(each[-1]) == 1]
         # A consumer has elections of its own only in nats-server.
         ours = [each for each in wanted if each[0] == "STREAM" or each[1] != "LEADER_ELECTED"]
         return sorted(map(".".join, ours))
@@ -129,14 +145,13 @@ class Viewer:
     def of_reply(self, reply: Json) -> Json:
         """Return the view of the reply to an action.
 
-        A reply may describe a group that has not settled yet. Only a standalone nats-server includes its domain.
+        A reply may describe a group, a mirror or a source that has not settled yet. Only a standalone nats-server
+        includes its domain.
         """
         view = self.of_response(reply)
-        return (
-            {name: each for name, each in view.items() if name not in ("cluster", "domain")}
-            if isinstance(view, dict)
-            else view
-        )
+        if not isinstance(view, dict):
+            return view
+        return {name: each for name, each in view.items() if name not in ("cluster", "mirror", "sources", "domain")}
 
     def of_response(self, response: Json) -> Json:
         """Return the view of a response to an API request or a publish."""

@@ -24,8 +24,14 @@ _STREAMS: Final = ("S", "T")
 _CONSUMERS: Final = ("C", "D")
 _TAGS: Final = (("a", "az:1"), ("a", "az:2"), ("a", "b", "az:3"), ("b", "az:1"), ("b", "az:2"))
 _SERVERS_MAX: Final = 6
-_ACK_WAIT: Final = 3600 * SECOND
+_LONG_TIME: Final = 3600 * SECOND
 """Longer than a trace, because the two clusters have different clocks."""
+_FOR_HEADERS: Final[_Object] = {
+    "allow_atomic": True,
+    "allow_msg_ttl": True,
+    "allow_rollup_hdrs": True,
+    "duplicate_window": _LONG_TIME,
+}
 _SAFE_REPLICAS: Final = 3
 _ATTEMPTS: Final = 200
 
@@ -42,6 +48,8 @@ class ActionGenerator:
         self._is_in_memory = self._happens(0.15)
         """nats-server keeps a memory stream only while a quorum runs, so such a trace stops one server at a time."""
         self._is_odd = self._happens(0.4)
+        self._has_outages = any(kind in _OUTAGES for kind, _ in self._kinds)
+        self._has_headers = self._happens(0.4)
         self._name = _STREAMS[0]
         self._state: Overview
 
@@ -90,7 +98,8 @@ class ActionGenerator:
         layout, ways = self.layout, [Via.OWNER]
         ways += [Via.DOMAIN] * bool(layout.domain) + [Via.LEAF] * layout.has_leaf
         ways += [Via.IMPORT] * (len(layout.setup.accounts) > 1 and action.do is Verb.REQUEST)
-        via = self._pick(*ways) if action.subject and action.via is Via.OWNER else action.via
+        is_free = action.do in (Verb.REQUEST, Verb.PUBLISH, Verb.FETCH) and action.via is Via.OWNER
+        via = self._pick(*ways) if is_free else action.via
         if action.json is not None and self._is_odd and self._happens(0.1):
             bodies = [{}, {"peer": "unknown"}, {"placement": {"preferred": "x"}}]
             # Without a server in the body, a cluster may move any replica.
@@ -124,6 +133,11 @@ class ActionGenerator:
         config |= self._placement() if self._happens(0.3) else {}
         config |= {"retention": self._pick("interest", "workqueue")} if self._happens(0.3) else {}
         config |= {"max_bytes": self._pick(5_000, 15_000)} if self._happens(0.25) else {}
+        config |= _FOR_HEADERS if self._has_headers else {}
+        if self._name != _STREAMS[0] and not self._has_outages and self._happens(0.5):  # A copy resumes only slowly.
+            origin = {"name": _STREAMS[0]}
+            config = {"name": self._name, "num_replicas": config["num_replicas"]}
+            config |= self._pick({"mirror": origin}, {"sources": [origin]})
         if self._stream is not None and self._happens(0.5):
             config = _config_of(self._stream)
         # nats-server may place the stream on a server that it still considers online.
@@ -136,6 +150,8 @@ class ActionGenerator:
             return
         scale, move = {"num_replicas": self._replicas()}, self._placement()
         changes: list[_Object] = [{"max_msgs": self._pick(2, 5, -1)}, {"max_bytes": self._pick(5_000, 15_000)}]
+        if self._stream.config.retention is not Retention.WORK_QUEUE and not self._has_outages:
+            changes.append({"retention": self._pick("limits", "interest")})
         if not self._state.killed:
             changes += [{**scale}, {**scale}, move, move, scale | move, {"placement": None}]
         for change in changes:
@@ -149,6 +165,18 @@ class ActionGenerator:
     def publish(self) -> Iterator[Action]:
         """Publish a few messages."""
         yield Action(do=Verb.PUBLISH, subject=self._name, count=self._pick(1, 3, 6))
+        if self._has_headers and self._stream is not None:
+            seq = str(self._stream.last_seq + self._pick(0, 0, 1))
+            headers = {"Nats-Msg-Id": self._pick("1", "2"), "Nats-Rollup": "sub", "Nats-TTL": "1h"}
+            headers |= {"Nats-Expected-Last-Sequence": seq, "Nats-Expected-Last-Subject-Sequence": seq}
+            name = self._pick(*headers)
+            yield from [Action(do=Verb.PUBLISH, subject=self._name, headers={name: headers[name]})] * 2
+            yield Action(do=Verb.PUBLISH, subject=self._name, count=3, headers={"Nats-Batch-Id": f"b{seq}"})
+
+    def restore_stream(self) -> Iterator[Action]:
+        """Back up a stream, delete it and restore it."""
+        if self._stream is not None and not self._state.down and not self._is_in_memory:
+            yield Action(do=Verb.RESTORE, subject=self._name)
 
     def use_messages(self) -> Iterator[Action]:
         """Get, delete or purge messages."""
@@ -160,10 +188,12 @@ class ActionGenerator:
     # -- consumers ------------------------------------------------------------------------------------------------
 
     def create_consumer(self) -> Iterator[Action]:
-        """Create or update a consumer that has all the replicas of its stream."""
+        """Create or update a consumer. In nats-server, one with fewer replicas than its stream survives less."""
         name = self._pick(*_CONSUMERS)
-        config = {"durable_name": name, "ack_policy": "explicit", "ack_wait": _ACK_WAIT}
+        config = {"durable_name": name, "ack_policy": "explicit", "ack_wait": _LONG_TIME}
         config |= {"max_ack_pending": self._pick(100, 200)} if self._happens(0.3) else {}
+        config |= {"num_replicas": self._pick(1, 2, 3)} if not self._has_outages and self._happens(0.4) else {}
+        config |= {"filter_subject": self._name} if self._happens(0.15) else {}
         yield self._request(f"CONSUMER.CREATE.{self._name}.{name}", {"stream_name": self._name, "config": config})
 
     def use_consumer(self) -> Iterator[Action]:
@@ -252,7 +282,12 @@ def _config_of(stream: StreamFacts) -> _Object:
         "max_bytes": max(config.max_bytes, 0),
     }
     given = {name: value for name, value in fields.items() if value and value not in ("file", "limits")}
-    return {"name": config.name, "subjects": [config.name], "num_replicas": config.num_replicas, **given}
+    given |= _FOR_HEADERS if config.allow_atomic else {}
+    if config.mirror is not None or config.sources:
+        given |= {"mirror": {"name": _STREAMS[0]}} if config.mirror else {"sources": [{"name": _STREAMS[0]}]}
+    else:
+        given["subjects"] = [config.name]
+    return {"name": config.name, "num_replicas": config.num_replicas, **given}
 
 
 KINDS: Final[tuple[tuple[Callable[[ActionGenerator], Iterator[Action]], float, float], ...]] = (
@@ -264,13 +299,15 @@ KINDS: Final[tuple[tuple[Callable[[ActionGenerator], Iterator[Action]], float, f
     (ActionGenerator.use_messages, 2, 0.6),
     (ActionGenerator.update_stream, 6, 0.7),
     (ActionGenerator.delete_stream, 1, 0.5),
+    (ActionGenerator.restore_stream, 1.5, 0.3),
     (ActionGenerator.step_down, 3, 0.6),
     (ActionGenerator.remove_peer, 3, 0.5),
     (ActionGenerator.move_stream, 3, 0.5),
     (ActionGenerator.remove_server, 2, 0.5),
-    (ActionGenerator.stop_server, 4, 0.7),
-    (ActionGenerator.interrupt_server, 2, 0.5),
+    (ActionGenerator.stop_server, 4, 0.6),
+    (ActionGenerator.interrupt_server, 2, 0.4),
     (ActionGenerator.reload_server, 1, 0.3),
     (ActionGenerator.add_server, 1, 0.4),
 )
 """Each kind of action, its weight, and the probability that a trace enables it."""
+_OUTAGES: Final = (ActionGenerator.stop_server, ActionGenerator.interrupt_server, ActionGenerator.remove_server)

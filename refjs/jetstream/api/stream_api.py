@@ -99,9 +99,7 @@ class StreamApi:
             request.refuse(config)
         elif reason := self._streams.offline.get(config.name):
             request.refuse(table.STREAM_OFFLINE_REASON.filled(reason))
-        elif refused := why_it_stays(
-            self._streams.assignments[config.name], config
-        ) or self._streams.quota.check_update(config):
+        elif refused := self._check_size_and_scale(config):
             request.refuse(refused)
         elif violators is None and config.consumer_limits != ConsumerLimits():
             self._ask_for_violators(request, config)
@@ -113,6 +111,15 @@ class StreamApi:
             request.refuse(refused)
         else:
             self._assign(request, config, self._streams.assignments[config.name])
+
+    def _check_size_and_scale(self, config: StreamConfig) -> ApiError | None:
+        """Return the first error that nats-server gives if the limits or a change in progress rule out an update."""
+        quota = self._streams.quota
+        return (
+            (quota.check_reserved(config) if quota.has_limits_for(config) else None)
+            or why_it_stays(self._streams.assignments[config.name], config)
+            or quota.check_tier_change(config)
+        )
 
     def _ask_for_violators(self, request: ApiRequest, config: StreamConfig) -> None:
         """Ask the stream leader which consumers exceed the new limits, and then resume the update (STR-CFG-028)."""

@@ -111,11 +111,14 @@ class GroupRestore(RestoreTarget):
         return table.STREAM_RESTORE.filled(fault) if fault else None
 
     def finish(self, last: RestorePart, reported: Callable[[ApiError | None], None]) -> None:
+        def announce(_outcome: object) -> None:
+            reported(None)
+            for name in self._group.replica.consumers:
+                self._group.advisories.consumer_action(name, "create")
+
         self._group.propose(last)
         known = self._group.assignment
-        self._group.propose(
-            Adopt(known.config, known.revision, self._group.timestamp()), lambda _outcome: reported(None)
-        )
+        self._group.propose(Adopt(known.config, known.revision, self._group.timestamp()), announce)
 
     def drop(self, dropped: OnDone) -> None:
         self._dropped = dropped

@@ -171,3 +171,24 @@ def test_a_stream_is_held_to_the_limit_of_its_tier() -> None:
         client.api(f"STREAM.CREATE.{name}", {"name": name, "num_replicas": replicas})
 
     assert (_stored(client, "s"), _stored(client, "t")) == (5, 2)
+
+
+@pytest.mark.req("CLU-CHG-008")
+@pytest.mark.parametrize(
+    ("change", "err_code"),
+    [
+        ({"num_replicas": 2}, 10120),
+        ({"num_replicas": 2, "placement": {"tags": ["a"]}}, 10123),
+        ({"num_replicas": 3, "placement": {"tags": ["a"]}, "max_bytes": 501}, 10047),
+    ],
+)
+def test_an_update_is_checked_for_space_then_for_a_move_then_for_its_tier(
+    change: dict[str, object], err_code: int
+) -> None:
+    """An update with several faults gets the error that nats-server gives first."""
+    tiers = ("R1", JetStreamLimits(max_storage=200)), ("R3", JetStreamLimits(max_storage=500))
+    account = AccountConfig("A", users=(UserConfig("a", "a"),), jetstream=JetStreamLimits(), jetstream_tiers=tiers)
+    client = cluster(security=SecurityConfig((account,))).connect("n1", "a")
+    client.api("STREAM.CREATE.S", {"name": "S"})
+
+    assert client.api("STREAM.UPDATE.S", {"name": "S", **change})["error"]["err_code"] == err_code

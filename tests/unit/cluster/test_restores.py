@@ -126,6 +126,17 @@ def test_a_backup_is_restored_from_any_server(net: ClusterNet, client: Client, r
     net.check()
 
 
+@pytest.mark.req("STR-RST-004")
+def test_a_restored_consumer_is_announced_as_created(net: ClusterNet, client: Client) -> None:
+    """A tool that follows the advisories learns of the consumers in a backup."""
+    backup = large_backup(net, client)
+    watcher = net.connect("n2")
+    watcher.sub("$JS.EVENT.ADVISORY.CONSUMER.CREATED.T.*")
+    upload(client, invite(client), backup)
+    net.run(SECOND)
+    assert [json.loads(each)["consumer"] for each in watcher.take()] == ["C"]
+
+
 @pytest.mark.req("STR-RST-004", "ERR-10130")
 def test_a_stream_that_is_restored_has_its_name_and_nothing_else(net: ClusterNet, client: Client) -> None:
     """Nobody else gets its name or its subjects, and nobody finds it; a change of it comes into force at its birth."""
