@@ -15,7 +15,7 @@ from dataclasses import dataclass, field, replace
 from itertools import combinations
 from typing import Final, NamedTuple, TypeAlias, final
 
-from refjs.cluster.membership_change import find_next, may_go_alone
+from refjs.cluster.membership_change import Change, find_next, may_go_alone
 from refjs.jetstream.api.stream_moves import moved, moved_back
 from refjs.models.explorer import Model
 from refjs.raft.messages import Members, Peers
@@ -44,6 +44,7 @@ STALE_REPORT: Final = "the report of an earlier membership change completes a la
 BY_NAME: Final = "an entry finds its stream by name instead of by Raft group"
 ANY_CHANGE: Final = "one of two voters continues alone after any change that removes the other"
 DESPITE_LEARNER: Final = "one of two voters continues alone although the other may have promoted a learner"
+ANY_PAIR: Final = "one of two voters continues alone although their membership may not be committed"
 NEVER_ALONE: Final = "one of two voters waits for the lost one"
 NO_CANCEL: Final = "a cancellation keeps the new servers"
 
@@ -182,8 +183,9 @@ class MetadataModel(Model[State]):
         is_alone = may_go_alone(
             Members(members.voters) if mutant == DESPITE_LEARNER else members,
             ServerId(name),
-            _peers(known.peers),
-            revision=known.revision,
+            Change(
+                members.voters if mutant == ANY_PAIR else _peers(known.move.origin), _peers(known.peers), known.revision
+            ),
             settled=known.revision - 1 if mutant == ANY_CHANGE else settled,
             adopted=_adopted(state.log[: server.length]),
         )
@@ -398,7 +400,16 @@ _PARTNER_LOST: Final = Scope(
 )
 _TARGET_LOST: Final = Scope("a move to a lost server is cancelled", "abc", "a", ("b", "c", "ac"), lost="c")
 _DELETED: Final = Scope("a stream is moved, deleted and created again", "ab", "a", ("b",), 3, deletes=True)
-SCOPES: Final = (_AWAY_AND_BACK, _PAIR, _REPLACED, _PARTNER_LOST, _TARGET_LOST, _DELETED)
+_SHRUNK: Final = Scope(
+    "three replicas are scaled down, a server restarts and the leader changes",
+    "abc",
+    "abc",
+    ("a", "bc"),
+    1,
+    restarts=1,
+    elections=1,
+)
+SCOPES: Final = (_AWAY_AND_BACK, _PAIR, _REPLACED, _SHRUNK, _PARTNER_LOST, _TARGET_LOST, _DELETED)
 LARGE_SCOPES: Final = (
     replace(_PAIR, name="two replicas are scaled three times, and the leader changes", competing=2, elections=1),
     Scope(
@@ -416,6 +427,7 @@ MUTANTS: Final = tuple(
         (_DELETED, BY_NAME, "A3"),
         (replace(_PAIR, elections=1), ANY_CHANGE, "A1"),
         (_REPLACED, DESPITE_LEARNER, "A1"),
+        (_SHRUNK, ANY_PAIR, "A1"),
         (_PARTNER_LOST, NEVER_ALONE, "A2"),
         (_TARGET_LOST, NO_CANCEL, "A2"),
     )

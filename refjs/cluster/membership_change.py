@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from enum import StrEnum, unique
-from typing import Final, TypeAlias, final
+from typing import Final, NamedTuple, TypeAlias, final
 
 from refjs.raft.messages import Members, Peers
 from refjs.raft.node import Raft
@@ -45,6 +45,14 @@ class MembershipProgress:
     def __init__(self, stage: Stage, description: str) -> None:
         self.stage = stage
         self.description = description
+
+
+class Change(NamedTuple):
+    """A revision of a stream's assignment that takes the stream from the servers ``origin`` to ``wanted``."""
+
+    origin: Peers
+    wanted: Peers
+    revision: int
 
 
 def reshape(
@@ -95,16 +103,17 @@ def find_next(members: Members, wanted: Peers, ready: Peers, others: Peers, *, i
     return Members(tuple([peer for peer in members.voters if peer != leaving[0]])) if leaving else None
 
 
-def may_go_alone(members: Members, me: ServerId, wanted: Peers, *, revision: int, settled: int, adopted: int) -> bool:
-    """Return whether one of two voters may continue without the other, which ``revision`` of the assignment removes.
+def may_go_alone(members: Members, me: ServerId, change: Change, *, settled: int, adopted: int) -> bool:
+    """Return whether one of two voters may continue without the other, which ``change`` removes.
 
     Every committed entry is on both voters, so the other one cannot have formed a quorum without this server, unless an
-    earlier step allowed it. That is ruled out if ``revision`` is the first change since the ``settled`` one, this
-    server's log has ``adopted`` no later revision, and there is no learner that the other voter could have promoted.
+    earlier step allowed it. That is ruled out if the change is the first since the ``settled`` revision, this server's
+    log has ``adopted`` no later revision, and there is no learner that the other voter could have promoted. The two
+    must be the voters from before the change, because a membership on the way may never have been committed.
     """
-    staying = [peer for peer in members.voters if peer in wanted]
-    is_pair = len(members.voters) == _PAIR and not members.learners
-    return is_pair and staying == [me] and 0 < settled == revision - 1 and 0 < adopted <= revision
+    staying = [peer for peer in members.voters if peer in change.wanted]
+    is_pair = len(members.voters) == _PAIR and not members.learners and set(members.voters) == set(change.origin)
+    return is_pair and staying == [me] and 0 < settled == change.revision - 1 and 0 < adopted <= change.revision
 
 
 def _has_caught_up(raft: Raft, peer: ServerId) -> bool:

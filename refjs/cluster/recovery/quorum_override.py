@@ -13,7 +13,7 @@ from typing import Final, final
 
 from refjs.cluster.group import Group
 from refjs.cluster.logs import META, ClusterLogs, last_revision
-from refjs.cluster.membership_change import may_go_alone
+from refjs.cluster.membership_change import Change, may_go_alone
 from refjs.cluster.replica_health import ReplicaHealth
 from refjs.engine.engine import Engine
 from refjs.jetstream.api.jetstream import JetStream
@@ -81,6 +81,5 @@ def _may_go_alone(group: Group, jetstream: JetStream) -> bool:
     if host is None or group.health is not ReplicaHealth.WHOLE:
         return False
     adopted = max(host.replica.revision, last_revision(group))
-    return may_go_alone(
-        raft.members, raft.me, group.wanted, revision=group.revision, settled=group.settled, adopted=adopted
-    )
+    change = Change(group.origin, group.wanted, group.revision)
+    return may_go_alone(raft.members, raft.me, change, settled=group.settled, adopted=adopted)
