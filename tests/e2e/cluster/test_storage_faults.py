@@ -6,8 +6,11 @@ import asyncio
 import json
 import random
 import re
+import shutil
+import subprocess
+import sys
 import time
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager, suppress
 from functools import partial
 from pathlib import Path
@@ -16,6 +19,7 @@ from typing import Any, Final
 import pytest
 from nats.aio.client import Client
 from nats.errors import Error
+from nats.js.errors import APIError
 
 from benchmarks.catch_up import Usage
 from refjs.storage.segment_names import NUMBER_MAX
@@ -119,9 +123,13 @@ class Stream:
 
 
 @asynccontextmanager
-async def running_stream(replicas: int, **config: Any) -> AsyncIterator[Stream]:  # noqa: ANN401 - JSON values
+async def running_stream(
+    replicas: int,
+    kind: Callable[..., ServerProcess] = RefjsServer,
+    **config: Any,  # noqa: ANN401 - JSON values
+) -> AsyncIterator[Stream]:
     """Create a stream on a standalone server or on a cluster. The client is connected to the leader, ``n1``."""
-    with RefjsServer("-m", "-1") if replicas == 1 else ClusterProcesses(RefjsServer, replicas, "-m", "-1") as started:
+    with kind("-m", "-1") if replicas == 1 else ClusterProcesses(kind, replicas, "-m", "-1") as started:
         servers = started.servers if isinstance(started, ClusterProcesses) else {"n1": started}
         stream = Stream(await connect([servers["n1"].url]), servers)
         try:
@@ -330,3 +338,89 @@ async def test_a_stream_keeps_working_after_its_segment_number_passes_2_to_the_2
         await stream.erase(1)
         await roll_segments(2)
         await stream.check()
+
+
+@pytest.fixture
+def small_disk(tmp_path: Path) -> Iterator[Path]:
+    """Return a directory on a file system of 24 MiB."""
+    if sys.platform != "linux" or subprocess.call(["mount", "-t", "tmpfs", "-o", "size=24m", "tmpfs", tmp_path]):
+        pytest.skip("mounting a file system needs Linux and root")
+    yield tmp_path
+    subprocess.check_call(["umount", "--lazy", tmp_path])
+
+
+@pytest.mark.parametrize("compression", ["none", "s2"])
+@coroutine
+async def test_a_full_disk_refuses_publishes_and_serves_reads_and_purges(small_disk: Path, compression: str) -> None:
+    """The payloads cannot be compressed. The server's own limit is far above the size of the disk."""
+    noise = random.Random(1)
+    with RefjsServer("-m", "-1", store_dir=small_disk, config="jetstream { max_file_store: 1GB }") as server:
+        stream = Stream(await connect([server.url]), {"n1": server})
+        config = {"name": STREAM, "subjects": [SUBJECT], "compression": compression}
+        await _api(stream.client, f"STREAM.CREATE.{STREAM}", config)
+
+        async def overfill() -> None:
+            for _ in range(1000):
+                await stream.publish([noise.randbytes(32 << 10)])
+
+        with pytest.raises(APIError) as refusal:
+            await overfill()
+        assert (refusal.value.err_code, len(stream.expected) > 300) == (10023, True)
+        for _ in range(2):
+            await stream.restart()
+            await stream.check()
+
+        assert (await _api(stream.client, f"STREAM.PURGE.{STREAM}"))["purged"] == len(stream.expected)
+        stream.expected.clear()
+        await until(
+            lambda: shutil.disk_usage(small_disk).free > 12 * MIB and _is_healthy(server), "the purge frees space"
+        )
+        await stream.publish(noise.randbytes(32 << 10) for _ in range(100))
+        await stream.check()
+        await stream.client.close()
+
+
+@coroutine
+async def test_a_flipped_bit_in_the_metadata_log_of_a_standalone_server_loses_no_stream() -> None:
+    """The streams after the damaged entry keep their messages, and a new stream can be created."""
+    async with running_stream(1) as stream:
+        for name in ("SECOND", "THIRD"):
+            await _api(stream.client, f"STREAM.CREATE.{name}", {"name": name})
+            await stream.client.jetstream().publish(name, b"x")
+        metadata = next(stream.servers["n1"].store_dir.rglob("meta.d"))
+
+        def damage() -> None:
+            assert corrupt(metadata, b"SECOND")
+
+        await stream.restart(damage)
+        await _api(stream.client, "STREAM.CREATE.FOURTH", {"name": "FOURTH"})
+        for name, seq in (("SECOND", 2), ("THIRD", 2), ("FOURTH", 1)):
+            assert (await stream.client.jetstream().publish(name, b"x")).seq == seq
+
+
+@pytest.mark.req("CLU-REC-008")
+@coroutine
+async def test_a_server_that_is_far_behind_is_healthy_only_with_all_messages() -> None:
+    """An orchestrator may stop the next server as soon as this one reports 200."""
+    async with running_stream(3) as stream:
+        follower = stream.servers["n3"]
+        follower.stop()
+        await stream.fill(30_000, 128)
+        follower.start()
+        await until(lambda: fetch_page(follower, "healthz")[0] == 200, "the follower is healthy")
+        assert fetch_page(follower, "jsz")[1]["messages"] == 30_000
+
+
+@coroutine
+async def test_a_follower_stays_near_its_own_storage_limit_and_is_unhealthy() -> None:
+    """The two other servers accept five times the follower's limit."""
+
+    def make_server(*flags: str, port: int, **_: object) -> ServerProcess:
+        return RefjsServer(*flags, port=port, config="jetstream { max_file_store: 2MB }" * ("n3" in flags))
+
+    async with running_stream(3, make_server) as stream:
+        follower = stream.servers["n3"]
+        for _ in range(100):
+            await stream.fill(10, 10_000)
+        await until(lambda: fetch_page(follower, "healthz")[0] == 503, "the follower is unhealthy")
+        assert MIB < fetch_page(follower, "jsz")[1]["storage"] < 3 * MIB
