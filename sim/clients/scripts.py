@@ -27,6 +27,7 @@ from refjs.conform.traces.trace import (
     Restart,
     Send,
     Step,
+    Subscribe,
     Trace,
     TraceError,
     Unsubscribe,
@@ -212,6 +213,10 @@ def safe_restart_points(trace: Trace, heard: Observations, *, is_handover: bool 
     # A client that reconnects repeats a refused subscription, and gets the error again.
     refusals = [arrival_of(each) for lane in heard.values() for each in lane if _REFUSED_SUBSCRIPTION in str(each)]
     waits += [(at, trace.end) for at in refusals if at is not None and not is_handover]
+    # The limit of an UNSUB counts the messages since the SUB, which a client that reconnects sends again.
+    limited = {step.lane: step.at for step in trace.steps if isinstance(step, Unsubscribe) and step.max > 0}
+    counted = [step for step in trace.steps if isinstance(step, Subscribe) and step.lane in limited]
+    waits += [(step.at, limited[step.lane]) for step in counted if not is_handover]
     return [
         position
         for position, step in enumerate(trace.steps[: last + 1])

@@ -42,6 +42,8 @@ from tests.search.reference_playback import Playback
 
 _LATER_TIMERS: Final = 3
 """The number of timers that the judge lets fire after the trace has ended."""
+_HORIZON: Final = 30 * 24 * 3600 * 10**9
+"""How far the judge waits for such a timer. The core's periodic timers make a wait of many years take hours."""
 _JUST_BEFORE: Final = 100 * MICROSECOND
 
 
@@ -100,7 +102,7 @@ class Comparison:
             self._pass_timers(self._core.due())
             self._compare_state()
             for _ in range(_LATER_TIMERS):
-                self._pass_timers((self._account.next_deadline() or 0) + 1)
+                self._pass_timers(min((self._account.next_deadline() or 0) + 1, self._core.now + _HORIZON))
         except UnmodelledError as error:
             self.stopped_by = str(error)
         except DifferenceError as error:

@@ -23,9 +23,19 @@ from refjs.consumer.entries import (
     Reset,
     Terminate,
 )
+from refjs.consumer.snapshot import read_consumer
 from refjs.raft.messages import Entry, EntryKind
-from refjs.replica.entries import CreateConsumer, DeleteConsumer, ForConsumer, GroupCodec, Publishes, ReleaseForConsumer
+from refjs.replica.entries import (
+    CreateConsumer,
+    DeleteConsumer,
+    ForConsumer,
+    GroupCodec,
+    Publishes,
+    ReleaseForConsumer,
+    RestorePart,
+)
 from refjs.replica.replica import Replica
+from refjs.storage.codec import Reader
 from refjs.stream.entries import Publish
 from refjs.types.config import AckPolicy, ConsumerConfig, Retention
 from refjs.types.plain import decode_consumer_config
@@ -120,6 +130,8 @@ class Ledger:
         self._committed: deque[Entry] = deque()
         """Committed entries that are not applied yet, because the servers being compared may not have reached them."""
         self._accounts: dict[str, _Account] = {}
+        self._restored: set[str] = set()
+        """The consumers that came from a backup. The log does not show how they reached their state."""
         self._is_whole = True
         self._acked: dict[str, set[Seq]] = {}
         """The acknowledged sequences of every consumer that ever existed."""
@@ -178,10 +190,14 @@ class Ledger:
                 self._is_copied = self._is_copied or config.sourcing or config.direct
                 if created.name in self._accounts:
                     self._accounts[created.name].change(config)
-                else:
+                elif created.name not in self._restored:
                     self._accounts[created.name] = _Account(config)
             case DeleteConsumer() as deleted:
                 self._accounts.pop(deleted.name, None)
+                self._restored.discard(deleted.name)
+            case RestorePart() as part:
+                self._restored.update(read_consumer(Reader(each)).name for each in part.consumers)
+                self._removes = True
             case _:
                 self._removes = True
 
