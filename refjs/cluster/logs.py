@@ -249,6 +249,7 @@ class ClusterLogs(Logs):
         if damage := go_on_without_lost(replica):
             self.log_about(group, Level.ERROR, damage)
         if bodies.segments.usage.is_erasing:
+            group.raft.state.store.forget_past()  # A power failure can have undone the deletion of the old log files.
             bodies.segments.remove_unused()
             bodies.finish_erasure(store)
         if group.has_others():

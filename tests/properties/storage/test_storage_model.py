@@ -30,6 +30,7 @@ FOUND: Final = (
     90_522,  # Two segments in a row lost their ends, and only one of the two losses reserved its sequences.
     90_554,  # An index rebuild took a message for a refused publish, because the entry after it had been erased.
     300_799,  # A single replica stayed offline after its only log file was destroyed.
+    730_710,  # A power failure during a secure delete brought back an old log file with the message.
 )
 
 
