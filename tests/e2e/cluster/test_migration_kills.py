@@ -46,6 +46,9 @@ async def _verify(url: str) -> None:
 
 
 def _version(path: Path) -> int:
+    """Return the format version of a file, or the newest one among the segments in a directory."""
+    if path.is_dir():  # A kill can leave the first new segment without a header, so that a later one replaces it.
+        return max(map(_version, path.glob("*.seg")), default=0)
     try:
         with path.open("rb") as file:
             return int.from_bytes(file.read(6)[4:], "little")
@@ -57,7 +60,7 @@ def _steps_left(store: Path) -> Callable[[], int]:
     """Return a function that counts the files of an unmigrated store that are not migrated yet."""
     root = store / "jetstream"
     wanted = dict.fromkeys(root.rglob("log"), write_ahead_log.VERSION)
-    wanted |= {path.with_name("00000002.seg"): segments.VERSION for path in root.glob("streams/**/00000001.seg")}
+    wanted |= {path.parent: segments.VERSION for path in root.glob("streams/**/00000001.seg")}
     if (root / "meta.log").exists():
         wanted[root / "meta.d" / "log"] = write_ahead_log.VERSION
     assert len(wanted) == STREAMS + 1
