@@ -104,7 +104,7 @@ class Opened:
     """The segment files that were created just before a crash and never received a complete checkpoint."""
     is_new: bool = False
     lacks_fallback: bool = False
-    """Whether the checkpoint before the newest one is damaged, so that it could not replace the newest one."""
+    """Whether the checkpoint before the newest one may be unable to replace it, because of damage."""
 
 
 @final
@@ -193,11 +193,13 @@ class Segments:
             if problem and written_size(data) <= begin:  # The checkpoint was never completely written.
                 found.torn_bytes += len(data)
                 found.unwritten.append(self.name(number))
+                # It may have been damaged instead, after the segments that an older checkpoint needs were deleted.
+                found.lacks_fallback |= written_size(data) > 0
                 self._remove(number)
                 continue
             after.append((number, data, begin))
             if not problem:
-                found.lacks_fallback = self.former in self.usage and not self._has_checkpoint(self.former)
+                found.lacks_fallback |= self.former in self.usage and not self._has_checkpoint(self.former)
                 self._remove_unknown(numbers[:position])
                 break
             found.holes.append(Hole(self.name(number), 0, begin, 2, 1, problem))
