@@ -31,6 +31,9 @@ FOUND: Final = (
     90_554,  # An index rebuild took a message for a refused publish, because the entry after it had been erased.
     300_799,  # A single replica stayed offline after its only log file was destroyed.
     730_710,  # A power failure during a secure delete brought back an old log file with the message.
+    760_607,  # A damaged checkpoint was taken for a torn one, which left the previous one without a fallback.
+    760_668,  # Empty messages whose records were damaged earlier are lost together with their index page.
+    761_183,  # A restart returned a moved message of a single replica to its damaged former record.
 )
 
 

@@ -5,9 +5,10 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Final, NamedTuple
 
-from refjs.cluster.group_bodies import GroupBodies
+from refjs.cluster.group_bodies import GroupBodies, is_index
 from refjs.cluster.logs import META
 from refjs.jetstream.streams.stream_host import StreamHost
+from refjs.raft.encoding import decode_snapshot
 from refjs.replica.stream_bodies import StreamBodies
 from refjs.storage.body_store import SEGMENT_SHIFT, LostBodyError
 from refjs.storage.compressed_disk import SUFFIX
@@ -16,6 +17,7 @@ from refjs.storage.records import OVERHEAD
 from refjs.storage.segments import Segments
 from refjs.stream import store as message_store
 from refjs.stream.store import MessageStore
+from refjs.types.profile import DEFAULT
 from refjs.types.units import SECOND
 from refjs.wire import headers
 from sim.checkers.online.leaks import check_leaks
@@ -114,6 +116,20 @@ def places_of(servers: Servers, name: str) -> dict[int, list[Place]]:
         locations = [each for each in (abs(message.location), origin) if each]
         places[message.seq] = [_place_of(bodies.segments, servers.drives[name], each) for each in locations]
     return places
+
+
+def saved_places_of(servers: Servers, name: str) -> dict[int, list[Place]]:
+    """Return the record of each message according to a replica's checkpoint, to which a restart undoes later moves."""
+    bodies = servers.hosts()[name].replica.stream.store.body_store
+    assert isinstance(bodies, GroupBodies)
+    checkpoint = b"" if bodies._log is None else bodies._log.read_checkpoint()
+    state = decode_snapshot(checkpoint).data if checkpoint else b""
+    messages = bodies.copy_store(state, DEFAULT).messages() if is_index(state) else []
+    return {
+        each.seq: [_place_of(bodies.segments, servers.drives[name], abs(each.location))]
+        for each in messages
+        if each.location
+    }
 
 
 def last_before(records: dict[int, list[Place]], place: Place) -> int:

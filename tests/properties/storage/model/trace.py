@@ -434,9 +434,12 @@ class Trace:
         self._note(ranges)
         for name in servers.hosts():
             damaged, places = ranges.get(name, Place("", 0, 0)), judge.places_of(servers, name)
-            hit &= {seq for seq, each in places.items() if any(map(damaged.overlaps, each))}
+            saved = judge.saved_places_of(servers, name) if servers.is_cluster and self.replicas == 1 else {}
+            hit &= {seq for seq, each in places.items() if any(map(damaged.overlaps, each + saved.get(seq, [])))}
             self._unproven.add(judge.last_before(places, damaged))
         self._hit |= hit
+        # An empty message outlives its damaged record, but only for as long as its index page can be read.
+        hit |= {seq for seq, each in self.model.messages.items() if seq in self._hit and not judge.body_of(each)}
         # A running server reads its newest entries from memory, and finds their damage only at its next start.
         is_running = self.replicas > 1 and self.rng.random() < 0.3
         self._note("while running" * is_running)
