@@ -65,7 +65,7 @@ def test_two_clusters_of_cores_agree_although_they_elect_other_leaders(number: i
 
 
 def test_the_generator_draws_every_verb_and_every_way() -> None:
-    """Drawing does not change the cluster, so one state with a server down serves all traces."""
+    """Drawing does not change the cluster, so two states, with and without a server down, serve all traces."""
     layout = Layout(servers={f"n{number}": () for number in range(1, 6)})
     comparison = Comparison(Cores(layout, DEFAULT), DEFAULT)
     comparison.begin()
@@ -74,8 +74,9 @@ def test_the_generator_draws_every_verb_and_every_way() -> None:
         request("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"name": "C", "durable_name": "C"}}),
     ):
         comparison.play(step)
+    drawn = [each.draw(comparison.overview) for number in range(20) for each in [ActionGenerator(1, number)] * 40]
     comparison.play(Action(do=Verb.STOP, server=LEADER + "S"))
-    drawn = [each.draw(comparison.overview) for number in range(60) for each in [ActionGenerator(1, number)] * 40]
+    drawn += [each.draw(comparison.overview) for number in range(60) for each in [ActionGenerator(1, number)] * 40]
     assert {each.do for each in drawn} == set(Verb)
     assert {each.via for each in drawn} == set(Via)
 
