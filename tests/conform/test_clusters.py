@@ -12,7 +12,7 @@ from typing import Final
 
 import pytest
 
-from refjs.cli import main
+from refjs.cli.main import main
 from refjs.conform.clusters import actions
 from refjs.conform.clusters.actions import ABSENTEE, LEADER, Action, ClusterTrace, Layout, Verb, Via
 from refjs.conform.clusters.comparison import Comparison, Difference
