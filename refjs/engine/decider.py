@@ -1,4 +1,4 @@
-"""Names the one server that may act on a JetStream API request, although every server receives a copy (CLU-RD-006).
+"""Selects the one server that handles a JetStream API request, of which every server receives a copy (CLU-RD-006).
 
 The name travels with the copies as the name of a queue group that cannot exist, because it starts with a space. A
 server that does not know this convention therefore delivers its copy as before.

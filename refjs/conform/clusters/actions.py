@@ -163,4 +163,4 @@ def from_json(value: Json) -> ClusterTrace:
     try:
         return _DECODER.decode(json.dumps(value))
     except msgspec.DecodeError as error:
-        raise TraceError(f"The trace of a cluster is not valid: {error}.") from error
+        raise TraceError(f"The cluster trace is not valid: {error}.") from error

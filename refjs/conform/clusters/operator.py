@@ -147,18 +147,10 @@ class Operator:
         chunks = [each.payload for each in self._deliveries]
         self.request(conn, [(f"{API}STREAM.DELETE.{stream}", b"")], _TIMEOUT)
         self.wait(SECOND)
-        (response,) = self.request(
-            conn,
-            [
-                (
-                    f"{API}STREAM.RESTORE.{stream}",
-                    json.dumps({name: backup.get(name) for name in ("config", "state")}).encode(),
-                )
-            ],
-            _TIMEOUT,
-        )
+        body = json.dumps({name: backup.get(name) for name in ("config", "state")}).encode()
+        (response,) = self.request(conn, [(f"{API}STREAM.RESTORE.{stream}", body)], _TIMEOUT)
         subject = response.get("deliver_subject") if isinstance(response, dict) else None
-        self.wait(_POLL)  # The subscription for the upload must reach this server.
+        self.wait(_POLL)  # The stream leader's subscription for the chunks must first reach this server.
         for chunk in chunks if subject else ():
             (response,) = self.request(conn, [(str(subject), chunk)], _TIMEOUT)
         return response

@@ -102,7 +102,7 @@ class ActionGenerator:
         via = self._pick(*ways) if is_free else action.via
         if action.json is not None and self._is_odd and self._happens(0.1):
             bodies = [{}, {"peer": "unknown"}, {"placement": {"preferred": "x"}}]
-            # Without a server in the body, a cluster may move any replica.
+            # If the request names no server, the cluster may move any replica.
             action = replace(action, json=self._pick(7, *bodies * (action.name != "ACCOUNT.STREAM.MOVE")))
         return replace(action, via=via, entry=self._chance.randrange(_SERVERS_MAX))
 

@@ -355,9 +355,8 @@ class Hunt:
             del self._running[connection]
             self.clusters = message
             for reason, count in message.abandoned.most_common(_REASONS_SHOWN):
-                self.results.untried += [f"The hunt gave up {counted(count, 'trace')} of a cluster. {reason}"] * bool(
-                    count
-                )
+                if count:
+                    self.results.untried.append(f"The hunt abandoned {counted(count, 'cluster trace')}. {reason}")
         elif message.failure.known:  # A later report of the same bug has a shorter trace.
             others = [each for each in self.results.known if each.id != message.failure.id]
             self.results.known = [*others, replace(message.failure, seconds=self._now())]
