@@ -88,6 +88,17 @@ class SequenceJournal:
             at += record.size + OVERHEAD
         return False
 
+    def has_intact_end(self, first_index: int) -> bool:
+        """Return whether the newest facts about the log file that starts at ``first_index`` are readable."""
+        try:
+            data = self._disk.read(f"{self._directory}/{first_index}")
+        except Unreadable:
+            return False
+        end = 0
+        while (at := next_record(data, end, len(data), UNSALTED)) < len(data):
+            end = at + look(data, at, len(data), UNSALTED).size + OVERHEAD
+        return end == len(data)
+
     def first_indexes(self) -> list[int]:
         """Return the first index of each log file that has a journal."""
         names = [name.rpartition("/")[2] for name in self._disk.list(f"{self._directory}/")]

@@ -85,7 +85,8 @@ class SingleReplicaRecovery:
         """Return whether the journal describes the log's first file, and no segment can hold a message."""
         journal = group.bodies.journal
         has_segments = any(".seg" in name.rpartition("/")[2] for name in self._logs.disk.list(f"{group.name}/"))
-        return not has_segments and journal.first_indexes() == [1] and not journal.is_damaged(1)
+        # Each start writes all facts again, so damage before the journal's end hides no sequence.
+        return not has_segments and journal.first_indexes() == [1] and journal.has_intact_end(1)
 
     def _skip_damage(self, group: Group, host: StreamHost, found: Survivors, label: str, now: Nanos) -> None:
         """Resume a stream with the readable entries before and after the damage in its log."""
