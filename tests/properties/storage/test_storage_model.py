@@ -34,6 +34,8 @@ FOUND: Final = (
     760_607,  # A damaged checkpoint was taken for a torn one, which left the previous one without a fallback.
     760_668,  # Empty messages whose records were damaged earlier are lost together with their index page.
     761_183,  # A restart returned a moved message of a single replica to its damaged former record.
+    801_075,  # The log entry of a copied message was damaged, and later the only checkpoint with its subject.
+    801_178,  # A single replica lost its first log file, and stayed offline because of old damage to its journal.
 )
 
 

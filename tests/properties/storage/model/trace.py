@@ -440,6 +440,9 @@ class Trace:
         self._hit |= hit
         # An empty message outlives its damaged record, but only for as long as its index page can be read.
         hit |= {seq for seq, each in self.model.messages.items() if seq in self._hit and not judge.body_of(each)}
+        # A copied message needs its subject from the checkpoint, or else from its log entry.
+        if not servers.is_cluster and any(map(judge.checkpoint_place(servers, "n1").overlaps, ranges.values())):
+            hit |= self._hit
         # A running server reads its newest entries from memory, and finds their damage only at its next start.
         is_running = self.replicas > 1 and self.rng.random() < 0.3
         self._note("while running" * is_running)
