@@ -22,7 +22,7 @@ from refjs.types.config import StreamConfig
 from refjs.types.message import LostMessage, StoredMessage
 from refjs.types.time_text import TimeTextError, format_time, parse_duration, parse_time
 from refjs.types.units import SECOND, Nanos, Seq, Subject
-from refjs.wire.headers import build, get, has, parse, with_headers
+from refjs.wire.headers import CRLF, get, has, with_headers
 
 ONCE: Final = b"purge"
 """The value of ``Nats-Schedule-Next`` for a schedule that will not fire again."""
@@ -238,14 +238,14 @@ def find_loss(store: MessageStore, schedule: StoredMessage) -> LostMessage | Non
 def fired(store: MessageStore, schedule: StoredMessage, entry: Fire) -> Publish:
     """Build the message that ``schedule`` publishes when it fires."""
     block, origin = schedule.headers(), _origin_of(store, schedule)
-    pairs = [pair for pair in parse(origin.headers()) if not _is_left_out(pair[0])]
-    pairs += [(_SCHEDULER, schedule.subject), (_NEXT, entry.following)]
+    kept = CRLF.join([line for line in origin.headers().split(CRLF) if not _is_left_out(line.partition(b":")[0])])
+    pairs = [(_SCHEDULER, schedule.subject), (_NEXT, entry.following)]
     ttl, rollup = get(block, _TTL), get(block, _ROLLUP)
     if ttl:
         pairs.append((b"Nats-TTL", ttl))
     if rollup:
         pairs.append((_ROLLS_UP, rollup))
-    made = build(b"", pairs)
+    made = with_headers(kept, pairs)
     return Publish(entry.target or target_of(schedule), len(made), made + origin.payload(), entry.timestamp)
 
 

@@ -116,7 +116,8 @@ class BackupApi:
         refused = rules.check_name(config, name)
         if refused is not None:
             return refused
-        if name in self._streams.assignments:
-            return table.STREAM_NAME_EXIST_RESTORE_FAILED
         filled = rules.with_defaults(config, profile, pedantic=False, others=self._streams.configs)
-        return filled if isinstance(filled, ApiError) else check_filters(filled) or filled
+        if isinstance(filled, ApiError):
+            return filled
+        is_taken = name in self._streams.assignments
+        return check_filters(filled) or (table.STREAM_NAME_EXIST_RESTORE_FAILED if is_taken else filled)

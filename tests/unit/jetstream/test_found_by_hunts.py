@@ -176,3 +176,29 @@ def test_only_a_payload_that_acknowledges_a_message_is_sampled(payload: str, met
     trace.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 1})
     trace.ack("%S.C", 0, payload, confirmed=False)
     assert len(play_here(trace.trace()).get(lane, [])) == metrics
+
+
+@pytest.mark.req("STR-RST-001")
+@pytest.mark.parametrize(("max_age", "code"), [(-1, 10052), (0, 10130)])
+def test_a_restore_validates_its_configuration_before_it_checks_the_name(max_age: int, code: int) -> None:
+    """The stream exists in both cases."""
+    trace = TraceBuilder()
+    trace.create()
+    config: Json = {"name": "%S", "subjects": ["%.>"], "max_age": max_age}
+    assert error_code(trace, trace.ask("STREAM.RESTORE.%S", {"config": config, "state": {}})) == code
+
+
+@pytest.mark.req("STR-SCH-005")
+def test_a_scheduled_message_keeps_the_spaces_in_the_headers_of_its_schedule() -> None:
+    """The other header lines are copied byte for byte, so each space counts towards the stream's size."""
+
+    def stored_bytes(value: str) -> Json:
+        trace = TraceBuilder()
+        trace.create(allow_msg_schedules=True)
+        schedule = {"Nats-Schedule": "@at 2020-01-01T00:00:00Z", "Nats-Schedule-Target": "%.a"}
+        trace.publish("%.b", headers={"Kept": value, **schedule})
+        trace.wait(1_000)
+        info = trace.ask("STREAM.INFO.%S")
+        return body_of(play_here(trace.trace())[info][0])["state"]["bytes"]
+
+    assert stored_bytes("  v") == stored_bytes("vvv")
