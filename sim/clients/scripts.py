@@ -70,7 +70,7 @@ _IN_MEMORY: Final = re.compile(
 )
 """Matches requests that may create state which a server keeps only in memory, such as a full mirror's retry timer."""
 _HANDED_OVER: Final = re.compile(rb"\+NXT|pinned_client|\$FI")
-_REFUSED_SUBSCRIPTION: Final = "Permissions Violation for Subscription"
+_REFUSED_SUB: Final = re.compile(r"Permissions Violation for Subscription|maximum subscriptions exceeded")
 
 
 class Script(NamedTuple):
@@ -211,7 +211,7 @@ def safe_restart_points(trace: Trace, heard: Observations, *, is_handover: bool 
     last = next(lost, len(written) - 1)
     waits = [] if is_handover and not any(b"idle_heartbeat" in each for each in written) else [*_waits(trace, heard)]
     # A client that reconnects repeats a refused subscription, and gets the error again.
-    refusals = [arrival_of(each) for lane in heard.values() for each in lane if _REFUSED_SUBSCRIPTION in str(each)]
+    refusals = [arrival_of(each) for lane in heard.values() for each in lane if _REFUSED_SUB.search(str(each))]
     waits += [(at, trace.end) for at in refusals if at is not None and not is_handover]
     # The limit of an UNSUB counts the messages since the SUB, which a client that reconnects sends again.
     limited = {step.lane: step.at for step in trace.steps if isinstance(step, Unsubscribe) and step.max > 0}

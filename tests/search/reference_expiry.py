@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.reference import MILLISECOND, Stream, StreamConfig
+from refjs.reference import MILLISECOND, ApiError, PubAck, Stream, StreamConfig
+from refjs.reference.message import Message
 
 _INTERVAL: Final = 250 * MILLISECOND
 
@@ -28,6 +29,11 @@ class PacedStream(Stream):
         elif self._next_check is None:
             self._last_check = 0
         return self._next_check
+
+    def publish(self, message: Message, *, has_interest: bool = True) -> PubAck | ApiError:
+        outcome = super().publish(message, has_interest=has_interest)
+        self.next_deadline()  # A consumer may remove the message within this step, and the check stays scheduled.
+        return outcome
 
     def expire(self, now: int) -> int:
         if self._next_check is None or now < self._next_check:

@@ -137,3 +137,15 @@ def test_judging_skips_a_ttl_that_overflows() -> None:
     builder.publish("%.a", headers={"Nats-TTL": str(1 << 64)})
     verdict = JUDGE.decide(builder.trace(), 0)
     assert (verdict.failure, verdict.judged.steps) == ("", builder.steps[:1])
+
+
+@pytest.mark.req("STR-LIM-010")
+def test_a_message_that_is_consumed_at_once_still_schedules_a_check_for_expiry() -> None:
+    """That check finds nothing, and delays the expiry of the next message."""
+    builder = TraceBuilder()
+    builder.create(max_age=170 * MILLISECOND, retention="interest")
+    put_consumer(builder, "C", ack_policy="none")
+    builder.ask("CONSUMER.MSG.NEXT.%S.C", {"batch": 1})
+    for _ in range(3):
+        builder.publish("%.a")
+    assert_agreement(builder)

@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import json
 import re
 
 import pytest
 
 from refjs.conform.traces.run import play_here
-from refjs.conform.traces.trace import Request
+from refjs.conform.traces.trace import Request, decode
 from refjs.types.rng import Rng
 from sim import SCENARIOS, Plan, run
 from sim.clients.scripts import all_recorded, named, safe_restart_points, up_to
@@ -157,6 +158,18 @@ def test_no_server_is_killed_while_a_pull_waits() -> None:
 
     assert pull in positions
     assert pull + 1 not in positions
+
+
+def test_no_server_is_killed_after_it_has_refused_a_subscription() -> None:
+    """The client would subscribe again after the restart, and get the error a second time."""
+    steps = [
+        {"do": "restart", "at": 0, "setup": {"accounts": [{"name": "A", "max_subscriptions": 2}]}},
+        {"do": "connect", "at": 15, "client": "b", "lane": "errors"},
+        *({"do": "subscribe", "at": 15 * n, "client": "b", "lane": f"s{n}", "subject": "%.a"} for n in range(2, 6)),
+    ]
+    trace = decode(json.dumps({"end": 200, "steps": steps}))
+
+    assert 5 not in safe_restart_points(trace, play_here(trace))
 
 
 def test_a_name_that_no_script_has_is_refused() -> None:
