@@ -83,11 +83,25 @@ class LostPage(NamedTuple):
 class _Page:
     """The index rows of consecutive sequences. ``rows`` is empty while the page is not loaded into memory."""
 
-    __slots__ = ("absent", "changes", "count", "highest", "is_loaded", "location", "lowest", "rows", "size", "twin")
+    __slots__ = (
+        "absent",
+        "changes",
+        "count",
+        "highest",
+        "is_loaded",
+        "is_saved",
+        "location",
+        "lowest",
+        "rows",
+        "size",
+        "twin",
+    )
 
     def __init__(self) -> None:
         self.rows = bytearray()
         self.is_loaded = True
+        self.is_saved = False
+        """Whether the newest checkpoint refers to the copies of this page."""
         self.changes = _FEW_CHANGES
         """The approximate number of changes that have not been written to disk."""
         self.count = 0
@@ -140,6 +154,8 @@ class MessageIndex:
         """Why ``write`` could not read a page, or an empty string."""
         self.missing: dict[Seq, None] = {}
         """The messages whose bodies this replica does not have. Their rows have the location 0."""
+        self._superseded: list[tuple[int, int]] = []
+        """The location and the size of each copy of an evicted page that the newest checkpoint still needs."""
         self._is_frozen = False
 
     def __contains__(self, seq: Seq) -> bool:
@@ -220,6 +236,7 @@ class MessageIndex:
     def clear(self) -> None:
         """Remove all index rows. The caller must free the disk space of the messages and index pages."""
         self._pages, self._loaded, self.missing, self.count = {}, {}, {}, 0
+        self._superseded = []
 
     def link(self, seq: Seq, *, older: Seq | None = None, newer: Seq | None = None) -> None:
         """Set the sequence of the previous or next message on the same subject as ``seq``."""
@@ -306,8 +323,11 @@ class MessageIndex:
         bodies = [
             (row.location, row.size) for _, row in self.all()
         ]  # List the bodies first, because loading one page can write another page to a new location.
-        pages = [(location, page.size) for page in self._pages.values() for location in (page.location, page.twin)]
-        return [each for each in bodies + pages if each[0]]
+        return [each for each in bodies + self._copies() if each[0]]
+
+    def _copies(self) -> list[tuple[int, int]]:
+        copies = [(location, page.size) for page in self._pages.values() for location in (page.location, page.twin)]
+        return copies + self._superseded
 
     def around(self, segment: int, start: Seq = 0) -> list[int]:
         """Return the numbers of the index pages that may refer to message bodies in the file ``segment``.
@@ -339,8 +359,7 @@ class MessageIndex:
 
     def copies_in(self, segment: int) -> list[tuple[int, int]]:
         """Return the location and the size of each copy of an index page in the file ``segment``."""
-        copies = [(location, page.size) for page in self._pages.values() for location in (page.location, page.twin)]
-        return [each for each in copies if each[0] >> SEGMENT_SHIFT == segment]
+        return [each for each in self._copies() if each[0] >> SEGMENT_SHIFT == segment]
 
     def presence(self, start: Seq, end: Seq, most: int) -> dict[int, int]:
         """Return up to ``most`` pages that overlap ``[start, end)``, each as a bitmap of its stored messages."""
@@ -422,6 +441,7 @@ class MessageIndex:
                 page.twin = self._write_again(page.twin, data)
             if page.changes:
                 self._rows(number, page)
+        self._release_superseded()  # The caller writes a checkpoint before it deletes the file.
         return True
 
     def _write_again(self, location: int, data: bytes) -> int:
@@ -468,13 +488,20 @@ class MessageIndex:
 
         An evicted page is written ``twice``, so that it has a second copy until the next checkpoint. The first copies
         of all pages are written before the second copies, so that one damaged disk block cannot destroy both.
+
+        Even a read can evict a page, for example while a secure delete deletes and overwrites all unused records. The
+        copies to which the newest checkpoint refers therefore stay in use until the next checkpoint.
         """
         large = [deflate and len(page.rows) >= _DEFLATED_MIN * _ROW_SIZE for page in pages]
         encoded = [encode_page(bytes(page.rows), _ROW_SIZE, deflate=large[at]) for at, page in enumerate(pages)]
         sizes = [len(data) for data in encoded]
         for at, page in enumerate(pages):
-            self._release(page)
+            if twice and page.is_saved:
+                self._superseded += [(location, page.size) for location in (page.location, page.twin) if location]
+            else:
+                self._release(page)
             page.size, page.location, page.twin, page.changes = sizes[at], self._body_store.put(encoded[at]), 0, 0
+            page.is_saved = False
         if not twice:
             return
         if any(large) and sum(sizes) - max(sizes) < _APART:
@@ -508,6 +535,11 @@ class MessageIndex:
         if page.twin:
             self._body_store.release(page.twin, page.size)
 
+    def _release_superseded(self) -> None:
+        for location, size in self._superseded:
+            self._body_store.release(location, size)
+        self._superseded = []
+
     def save(self, most: int) -> bool:
         """Write ``most`` modified index pages to disk if more than ``most`` pages are modified.
 
@@ -520,7 +552,8 @@ class MessageIndex:
         return True
 
     def save_all(self) -> None:
-        """Write the first copy of every modified index page to disk."""
+        """Write the first copy of every modified index page to disk, as the first step of a checkpoint."""
+        self._release_superseded()
         self._put([page for page in self._loaded.values() if page.changes])
 
     def write(self, writer: Writer) -> None:
@@ -538,6 +571,7 @@ class MessageIndex:
                     page.twin = self._write_again(page.twin, self._read(page))
                 except LostBodyError as error:  # The page is rebuilt at the next start.
                     self.damage = str(error)
+            page.is_saved = True
         self._write_table(writer)
 
     def measure(self) -> int:
@@ -568,7 +602,7 @@ class MessageIndex:
         for values in zip(*columns, strict=True) if columns else [reader.u64s() for _ in range(count)]:
             page = _Page()
             number, page.count, page.location, page.twin, page.size, page.lowest, page.highest = values
-            page.is_loaded, page.changes = False, 0
+            page.is_loaded, page.is_saved, page.changes = False, True, 0
             self._pages[number] = page
             self.count += page.count
         if version >= VERSION:

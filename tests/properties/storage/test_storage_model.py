@@ -36,6 +36,7 @@ FOUND: Final = (
     761_183,  # A restart returned a moved message of a single replica to its damaged former record.
     801_075,  # The log entry of a copied message was damaged, and later the only checkpoint with its subject.
     801_178,  # A single replica lost its first log file, and stayed offline because of old damage to its journal.
+    810_404,  # A restart repaired index pages, and finished an erasure by deleting the file with their intact copies.
 )
 
 
