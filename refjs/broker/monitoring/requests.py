@@ -69,7 +69,8 @@ class SystemRequests(AccountWatcher):
         """Start serving account purge requests, which are available once JetStream is enabled."""
         if not self._purges:
             self._purges = True
-            self._serve(self._system, ["$JS.API.ACCOUNT.PURGE.*"], self._purge)
+            is_local = self._engine.cluster_view.is_standalone
+            self._system.subscribe_all([Subscription(b"$JS.API.ACCOUNT.PURGE.*", sink=self._purge, local=is_local)])
 
     # -- subscriptions ------------------------------------------------------------------------------------------
 
@@ -237,17 +238,24 @@ class SystemRequests(AccountWatcher):
             data = user_info(speaker, self._engine.now)
             self._send(account, reply, f'{{"server":{self._info.next()},"data":{data}}}')
 
-    def _purge(self, account: Account, tokens: list[str], reply: Subject, _body: bytes) -> None:
+    def _purge(self, message: Message) -> bool:
         """Delete all streams of an account (EVT-REQ-007)."""
-        jetstream = self._source.jetstream
+        jetstream, name = self._source.jetstream, message.subject.decode("utf-8", "replace").rpartition(".")[2]
         if jetstream is None or not jetstream.leads():
-            return
+            return True
+        from refjs.api_json import answers
+        from refjs.errors.table import REQUIRED_API_LEVEL
+        from refjs.jetstream.api_level import demands_too_much
         from refjs.replica.metadata_entries import RemoveStream
 
-        streams = jetstream.streams.get(tokens[-1])
-        for name in [] if streams is None else list(streams.assignments):
-            jetstream.propose(RemoveStream(tokens[-1], name))
-        self._send(account, reply, '{"type":"io.nats.jetstream.api.v1.account_purge_response","initiated":true}')
+        text = '{"type":"io.nats.jetstream.api.v1.account_purge_response","initiated":true}'
+        if demands_too_much(message.headers(), self._engine.profile):
+            text = answers.refusal("account_purge_response", REQUIRED_API_LEVEL).decode()
+        elif (streams := jetstream.streams.get(name)) is not None:
+            for stream in list(streams.assignments):
+                jetstream.propose(RemoveStream(name, stream))
+        self._send(self._system, message.reply, text)
+        return True
 
 
 @final

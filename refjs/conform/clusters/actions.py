@@ -64,6 +64,7 @@ class Via(StrEnum):
     IMPORT = "import"
     DOMAIN = "domain"
     LEAF = "leaf node"
+    DISABLED = "account without JetStream"
 
 
 class _Record(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True, omit_defaults=True):
@@ -92,7 +93,7 @@ class Action(_Record, frozen=True, kw_only=True):
     json: Json = None
     count: int = 1
     headers: dict[str, str] = {}
-    """The headers of each published message. With ``Nats-Batch-Id``, the messages form an atomic batch."""
+    """The headers of a request, or of each message. With ``Nats-Batch-Id``, the messages form an atomic batch."""
     tags: tuple[str, ...] = ()
     via: Via = Via.OWNER
     entry: int = 0
@@ -126,7 +127,7 @@ _PHRASES: Final = {
     Verb.PUBLISH: "publish to {subject} (count {count}){headers}{via}",
     Verb.RESTORE: "back up, delete and restore stream {subject}",
     Verb.FETCH: "fetch from {subject} and acknowledge (batch {count}){via}",
-    Verb.REQUEST: "request {subject}{body}{via}",
+    Verb.REQUEST: "request {subject}{body}{headers}{via}",
 }
 
 

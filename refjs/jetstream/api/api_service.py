@@ -286,14 +286,22 @@ class ApiService:
     def _record_for_audit(self, tokens: list[str], message: Message) -> None:
         self._engine.audit.asked(self._streams.account, f"$JS.API.{'.'.join(tokens)}", message.reply, message.payload())
 
-    def _find_decoding_error(self, endpoint: _Endpoint, request: ApiRequest) -> ApiError | None:
-        """Return the error in the body of a request that is decoded before its API level is checked (STR-API-011)."""
-        from refjs.api_json.consumer_requests import decode_consumer_create  # noqa: PLC0415 - loaded on first use
+    def _find_early_error(self, endpoint: _Endpoint, body: bytes) -> ApiError | None:
+        """Return the error in the body of a request whose body is checked before everything else (STR-API-011)."""
+        from refjs.api_json import consumer_requests, fields  # noqa: PLC0415 - loaded on first use
 
-        if endpoint.kind != "consumer_create_response":
-            return None
-        asked = decode_consumer_create(request.body, self._engine.profile)
+        asked: object = None
+        if endpoint.kind == "consumer_create_response":
+            asked = consumer_requests.decode_consumer_create(body, self._engine.profile)
+        elif endpoint.kind == "consumer_pause_response":
+            asked = consumer_requests.decode_consumer_pause(body, self._engine.profile)
+        elif endpoint.kind == "consumer_info_response" and not fields.is_empty_request(body):
+            asked = table.NOT_EMPTY_REQUEST
         return asked if isinstance(asked, ApiError) else None
+
+    def _checks_account(self, endpoint: _Endpoint) -> bool:
+        """Return whether a request fails with 10039, and not with another error, in an account without JetStream."""
+        return endpoint not in _OF_CLUSTERS or not (self._is_standalone or endpoint.words[-1] == "STEPDOWN")
 
     def _serve(self, endpoint: _Endpoint, tokens: list[str], message: Message, refusal: ApiError | None) -> None:
         rest = tokens[len(endpoint.words) :]
@@ -302,14 +310,13 @@ class ApiService:
 
         request = ApiRequest(self._engine, self._streams, endpoint.kind, rest, message)
         if demands_too_much(request.block, self._engine.profile):
-            request.refuse(self._find_decoding_error(endpoint, request) or table.REQUIRED_API_LEVEL)
-        elif not self._enabled and endpoint not in _OF_CLUSTERS:
-            # If the account has leaf node connections, send no error, because a remote server may handle the request
-            # (STR-API-012).
-            if not self._streams.account.leafnodes:
-                request.refuse(table.NOT_ENABLED_FOR_ACCOUNT)
-        elif refusal is not None:
-            request.refuse(refusal)
+            refusal = table.REQUIRED_API_LEVEL
+        elif not self._enabled and self._checks_account(endpoint):
+            if self._streams.account.leafnodes:  # A remote server may handle the request (STR-API-012).
+                return
+            refusal = table.NOT_ENABLED_FOR_ACCOUNT
+        if refusal is not None:
+            request.refuse(self._find_early_error(endpoint, request.body) or refusal)
         elif self._is_standalone and endpoint in _OF_CLUSTERS:
             request.refuse(table.CLUSTER_REQUIRED)
         else:

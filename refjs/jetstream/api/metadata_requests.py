@@ -26,6 +26,7 @@ from refjs.jetstream.api import leader_info
 from refjs.jetstream.api.account_streams import AccountStreams
 from refjs.jetstream.api.metadata_log import MetadataLog
 from refjs.jetstream.api.stream_moves import Post, StreamMoves
+from refjs.jetstream.api_level import demands_too_much
 from refjs.jetstream.streams.leader_advisories import publish_rescue, publish_server_removed
 from refjs.types.log_line import Level
 from refjs.types.message import Message
@@ -71,11 +72,16 @@ class MetadataRequests:
                 if message.reply:
                     self._engine.router.post(system, message.reply, b"", 0, text)
 
-            if self._meta.leads():
+            if self._meta.leads() and self._demands_too_much(message):
+                answer(table.REQUIRED_API_LEVEL)
+            elif self._meta.leads():
                 asked(message.payload(), answer)
             return True
 
         system.subscribe(Subscription(subject.encode(), sink=receive))
+
+    def _demands_too_much(self, message: Message) -> bool:
+        return demands_too_much(message.headers(), self._engine.profile)
 
     def _serve_moves(self, action: str, kind: str, act: _Moved) -> None:
         """Subscribe to requests that move a stream in any account or cancel such a move (CLU-CHG-009)."""
@@ -89,7 +95,9 @@ class MetadataRequests:
                 def post(text: bytes) -> None:
                     self._engine.router.post(system, message.reply, b"", 0, text)
 
-                if streams is not None:
+                if self._demands_too_much(message):
+                    post(answers.refusal(kind, table.REQUIRED_API_LEVEL))
+                elif streams is not None:
                     act(streams, stream, message.payload(), post)
                 else:
                     unknown = account not in self._engine.accounts.by_name
@@ -107,15 +115,17 @@ class MetadataRequests:
     def _quorum_override(self, message: Message) -> bool:
         """Handle a META.RESCUE request, to which every reachable server replies (CLU-MET-010)."""
         if message.reply:
-            text = self._rescued(message.payload())
+            text = self._rescued(message)
             self._engine.router.post(self._engine.accounts.system, message.reply, b"", 0, text)
         return True
 
-    def _rescued(self, body: bytes) -> bytes:
+    def _rescued(self, message: Message) -> bytes:
         """Lower the metadata quorum if the cluster cannot otherwise make progress, and return the encoded response."""
         engine, name = self._engine, self._engine.options.server_name
         server_id = engine.options.server_id or name
-        quorum = decode_rescue(body, engine.profile)
+        if self._demands_too_much(message):
+            return answers.rescue_refusal(table.REQUIRED_API_LEVEL, name, server_id)
+        quorum = decode_rescue(message.payload(), engine.profile)
         if isinstance(quorum, ApiError):
             return answers.rescue_refusal(quorum, name, server_id)
         before = self._cluster_view.quorum_override(quorum)

@@ -1,0 +1,64 @@
+"""A cluster refuses faulty requests as nats-server 2.15.4 does, and a refused request changes nothing."""
+
+from __future__ import annotations
+
+import json
+from typing import Final
+
+import pytest
+
+from refjs.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
+from refjs.conform.generator.faulty_requests import REQUESTS
+from refjs.wire import headers
+from tests.support.cluster_net import ClusterNet, cluster
+
+SECURITY: Final = SecurityConfig(
+    (
+        AccountConfig("A", users=(UserConfig("a", "a"),), jetstream=JetStreamLimits()),
+        AccountConfig("B", users=(UserConfig("b", "b"),)),
+        AccountConfig("SYS", users=(UserConfig("s", "s"),)),
+    ),
+    system_account="SYS",
+)
+TOO_HIGH: Final = headers.build(b"", [(b"Nats-Required-Api-Level", b"99")])
+
+
+@pytest.fixture(scope="module")
+def net() -> ClusterNet:
+    net = cluster(security=SECURITY)
+    assert "error" not in net.connect("n1", "a").api("STREAM.CREATE.S", {"name": "S", "num_replicas": 3})
+    return net
+
+
+def error_code(net: ClusterNet, user: str, template: str, block: bytes = b"") -> int:
+    subject, body = template.format(stream="S", consumer="C", account="A"), REQUESTS[template]
+    payload = b"" if body is None else json.dumps(body).encode()
+    reply = net.connect("n2", user).request(f"$JS.API.{subject}", payload, block)
+    assert reply is not None
+    return json.loads(reply.payload)["error"]["err_code"]
+
+
+@pytest.mark.req("STR-API-011", "EVT-REQ-007")
+@pytest.mark.parametrize("template", [each for each in REQUESTS if each.startswith(("META.", "SERVER.", "ACCOUNT."))])
+def test_a_system_request_that_needs_a_higher_api_level_is_refused(net: ClusterNet, template: str) -> None:
+    """The stream survives a refused purge of its account."""
+    assert error_code(net, "s", template, TOO_HIGH) == 10185
+    assert net.connect("n1", "a").api("STREAM.NAMES")["streams"] == ["S"]
+
+
+@pytest.mark.req("STR-API-011", "STR-API-012")
+@pytest.mark.parametrize(("endpoint", "code"), [("INFO", 10038), ("PAUSE", 10025), ("DELETE", None)])
+def test_some_consumer_requests_check_their_body_first(net: ClusterNet, endpoint: str, code: int | None) -> None:
+    """The other requests first check the API level and the account."""
+    template = f"CONSUMER.{endpoint}.{{stream}}.{{consumer}}"
+    assert error_code(net, "a", template, TOO_HIGH) == (code or 10185)
+    assert error_code(net, "b", template) == (code or 10039)
+
+
+@pytest.mark.req("STR-API-012")
+@pytest.mark.parametrize(
+    "template", [each for each in REQUESTS if ".PEER." in each or each.startswith("STREAM.CANCEL")]
+)
+def test_a_change_of_peers_in_an_account_without_jetstream_is_refused(net: ClusterNet, template: str) -> None:
+    """The error is not "stream not found"."""
+    assert error_code(net, "b", template) == 10039
