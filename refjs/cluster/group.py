@@ -223,8 +223,8 @@ class Group:
     def learn_commit_from_journal(self) -> None:
         """Advance the commit index to the last entry that the sequence journal records as applied."""
         facts = self.bodies.read_journal()
-        index = min(max(facts, default=0), self.raft.last_index)  # Damage can have shortened the log.
-        if index in facts:
+        # Damage can have shortened the log, and the journal omits the empty entry with which each term begins.
+        if index := max([each for each in facts if each <= self.raft.last_index], default=0):
             self.raft.learn_commit(index, facts[index].term)
 
     def snapshot_index(self) -> int:
