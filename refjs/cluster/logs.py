@@ -19,6 +19,7 @@ from refjs.cluster.placement import Candidate, choose, zone_of
 from refjs.cluster.replica_health import ReplicaHealth
 from refjs.cluster.replica_work import IN_PARTS, Topic
 from refjs.cluster.roster import Roster
+from refjs.cluster.sole_founders import SoleFounders
 from refjs.engine.logs import Logs, fault_of
 from refjs.engine.timers import Timers
 from refjs.errors.table import ApiError
@@ -128,6 +129,7 @@ class ClusterLogs(Logs):
         self.timers = Timers()
         """The timers for the Raft deadlines of all groups."""
         self._early_votes = EarlyVotes()
+        self._founders = SoleFounders()
         self._lines: list[LogLine] = []
         self.left_out: set[ServerId] = set()
         """The other servers that are cut off from the meta leader together with this server.
@@ -170,7 +172,8 @@ class ClusterLogs(Logs):
             self.log(Level.WARN, "JetStream streams that were stored in standalone mode are not served in cluster mode")
         log = GroupLog(self._open(META, [] if self._options.joins else self._options.servers), MetadataCodec())
         memory_log = self.groups[META].raft.state.memory_log
-        self._metadata_found = memory_log.last_index
+        # A fenced log may end before the creation of a stream whose files this server has lost too.
+        self._metadata_found = 0 if self.groups[META].raft.fenced else memory_log.last_index
         self._unapplied = memory_log.slice(memory_log.base_index + 1, memory_log.last_index)
         return log, []
 
@@ -211,7 +214,9 @@ class ClusterLogs(Logs):
             raft.await_leader(assignment.term)
         is_first = is_initial_member and self._first_leader(assignment, is_new=is_new) == self._options.me
         begins = is_first and raft.last_index == 0
-        if begins or not group.has_others():  # a group with one voter does not need to wait for an election timeout
+        if servers == [self._options.me] and raft.last_index == 0 and not is_new:
+            self._founders.add(group, assignment, self.now)
+        elif begins or not group.has_others():  # a group with one voter does not need to wait for an election timeout
             raft.campaign_now(self.now)
         else:
             raft.campaign_soon(group.turn(), self.now)
@@ -347,6 +352,7 @@ class ClusterLogs(Logs):
         group = self.groups.get(assignment.group)
         if group is None:  # the group's files are unusable
             return
+        self._founders.follow(assignment)
         group.wanted = () if assignment.move is None else tuple(sorted(_servers(assignment.peers)))
         group.origin = () if assignment.move is None else tuple(_servers(assignment.move.origin))
         if group.revision != assignment.revision:
@@ -469,6 +475,10 @@ class ClusterLogs(Logs):
             group.led_since = 0
         elif not group.led_since:
             group.led_since = self.now
+        if self._founders.waiting:
+            self._founders.hold(group, self.now)
+            if group.name == META and group.catch_up.is_current(self.now):
+                self._founders.release(self.now)
         deadline = group.raft.next_deadline()
         if deadline != group.timer.deadline:
             self.timers.set(group.timer, deadline)

@@ -360,6 +360,10 @@ class Raft:
         """Schedule an election at ``now``, because this server was chosen as the first leader of a new group."""
         self.state.election_at = now
 
+    def postpone_election(self, until: Nanos) -> None:
+        """Start no election before ``until``, unless a message resets the election timer."""
+        self.state.election_at = until
+
     def lower_quorum(self, quorum: int, now: Nanos) -> None:
         """Lower the quorum to ``quorum`` voters, because an operator has declared the other voters permanently lost.
 

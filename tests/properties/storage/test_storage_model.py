@@ -7,13 +7,14 @@ from typing import Final
 
 import pytest
 
+from refjs.cluster.sole_founders import SoleFounders
 from refjs.replica.stream_bodies import StreamBodies
 from refjs.storage.body_store import BodyStore
 from refjs.stream import message_index, paging
 from refjs.stream.message_index import MessageIndex
 from refjs.stream.store import MessageStore
 from refjs.types.message import StoredMessage
-from tests.properties.storage.model.trace import play
+from tests.properties.storage.model.trace import OPTIONS, STEPS, play
 
 pytestmark = pytest.mark.long  # The traces patch the core's constants, which a compiled core does not allow.
 
@@ -45,7 +46,7 @@ FOUND: Final = (
 @pytest.mark.parametrize("seed", [*range(12), *FOUND])
 def test_a_random_trace_leaves_exactly_the_messages_of_the_model(seed: int) -> None:
     """No trace loses a message, keeps an erased one, or leaks disk space or memory."""
-    play(seed)
+    play(seed, only=frozenset({*STEPS, *OPTIONS} if seed in FOUND else ()))
 
 
 def forget_bounds_after_empty_messages(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -79,13 +80,19 @@ def keep_index_copies_together(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(StreamBodies, "segments_between", lambda *_: [])
 
 
+def found_group_again(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Let a server that lost its disk elect itself at once, if an old assignment names it as the only replica."""
+    monkeypatch.setattr(SoleFounders, "add", lambda _, group, __, now: group.raft.campaign_now(now))
+
+
 @pytest.mark.parametrize(
     ("revert", "features", "symptom"),
     [
         (forget_bounds_after_empty_messages, "burst empty erase", "lost or changed"),
         (keep_index_copies_together, "burst erase damage", "were damaged"),
+        (found_group_again, "burst scaled wipe", "replicas differ|lost or changed|never be truncated"),
     ],
-    ids=["empty message", "index copies"],
+    ids=["empty message", "index copies", "sole founder"],
 )
 def test_the_search_finds_a_reverted_fix(
     monkeypatch: pytest.MonkeyPatch, revert: Callable[[pytest.MonkeyPatch], None], features: str, symptom: str

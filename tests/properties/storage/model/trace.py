@@ -44,6 +44,8 @@ STEPS: Final = {
 }
 """The kinds of step, each with its weight. ``Trace`` has a method of each name."""
 OPTIONS: Final = ("empty", "large", "ids", "limits", "compression", "encryption", "small_sizes", "wrap", "interrupted")
+LATER_OPTIONS: Final = ("scaled",)
+"""These options have their own random numbers, so that a seed from before them still gives the same steps."""
 _SUBJECTS: Final = (b"s.a", b"s.b", b"s.c", b"s.d")
 _NEVER: Final = 10**15
 _CAPACITY: Final = 256 << 20
@@ -58,6 +60,9 @@ def play(seed: int, *, only: frozenset[str] = frozenset()) -> None:
     """Play the trace of ``seed``, and raise ``AssertionError`` if it fails. ``only`` limits the features."""
     rng = Random(seed)
     features = {each for each in (*STEPS, *OPTIONS) if rng.random() < 0.6 and (each in only or not only)}
+    features |= {
+        each for each in LATER_OPTIONS if Random(f"{each} {seed}").random() < 0.3 and (each in only or not only)
+    }
     few = _NUMBERS * (3 if "small_sizes" in features else 1)
     numbers = patch.object(segment_names, "NUMBER_MAX", few if "wrap" in features else segment_names.NUMBER_MAX)
     with small_sizes() if "small_sizes" in features else nullcontext(), numbers:
@@ -109,8 +114,16 @@ class Trace:
         config |= {"max_msgs": model.max_msgs, "max_msgs_per_subject": model.max_msgs_per_subject}
         config |= {"allow_atomic": True, "allow_rollup_hdrs": True, "discard": "new" if model.discards_new else "old"}
         config["compression"] = "s2" if "compression" in self.features else "none"
-        assert "error" not in servers.connect("n1").api("STREAM.CREATE.S", config)
+        is_scaled = "scaled" in self.features and self.replicas > 1
+        assert "error" not in servers.connect("n1").api(
+            "STREAM.CREATE.S", config | {"num_replicas": 1} if is_scaled else config
+        )
         servers.run(SECOND)
+        if is_scaled:
+            self.burst()
+            assert "error" not in self.client.api("STREAM.UPDATE.S", config)
+            servers.run(5 * SECOND)
+            self.stored |= model.messages
         names = [each for each in STEPS if each in self.features]
         for name in self.rng.choices(names, [STEPS[each] for each in names], k=self.rng.choice([10, 30, 80])):
             self.diary.append(name)
