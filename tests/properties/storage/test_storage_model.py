@@ -39,6 +39,7 @@ FOUND: Final = (
     801_178,  # A single replica lost its first log file, and stayed offline because of old damage to its journal.
     810_404,  # A restart repaired index pages, and finished an erasure by deleting the file with their intact copies.
     831_055,  # A damaged log ended in a term's empty entry, so its replica discarded the only copies of two messages.
+    850_280,  # The copies of a batch lay between a publish and the damaged entry that proved its outcome.
 )
 
 

@@ -139,9 +139,10 @@ def checkpoint_place(servers: Servers, name: str) -> Place:
 
 
 def last_before(records: dict[int, list[Place]], place: Place) -> int:
-    """Return the sequence of the last message that is stored before ``place``, or 0."""
+    """Return the sequence of the last message whose log entry precedes ``place``, or 0. Copies may follow it."""
     earlier = [(each, seq) for seq in records for each in records[seq] if each < place and not each.overlaps(place)]
-    return max(earlier)[1] if earlier else 0
+    file = max(earlier)[0].file if earlier else ""
+    return max([seq for each, seq in earlier if each.file == file], default=0)
 
 
 def page_places(servers: Servers, name: str) -> list[list[Place]]:
