@@ -18,6 +18,7 @@ from refjs.conform.clusters.actions import ABSENTEE, LEADER, Action, ClusterTrac
 from refjs.conform.clusters.comparison import Comparison, Difference
 from refjs.conform.clusters.servers import Cores, Processes
 from refjs.conform.deviation import Deviation, Severity
+from refjs.conform.generator.faulty_requests import REQUESTS
 from refjs.conform.generator.operators import ActionGenerator
 from refjs.conform.hunting import known_bugs
 from refjs.conform.hunting.cluster_search import ClusterPlayer
@@ -26,6 +27,7 @@ from refjs.conform.reports import failures, scripts
 from refjs.conform.reports.as_json import finding_json
 from refjs.conform.reports.summary import sentence
 from refjs.conform.traces.trace import TraceError
+from refjs.jetstream.api import api_service
 from refjs.testing.peer import find_nats_server
 from refjs.types.profile import DEFAULT
 from refjs.types.units import SECOND
@@ -74,11 +76,17 @@ def test_the_generator_draws_every_verb_and_every_way() -> None:
         request("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"name": "C", "durable_name": "C"}}),
     ):
         comparison.play(step)
-    drawn = [each.draw(comparison.overview) for number in range(20) for each in [ActionGenerator(1, number)] * 40]
+    drawn = [each.draw(comparison.overview) for number in range(60) for each in [ActionGenerator(1, number)] * 40]
     comparison.play(Action(do=Verb.STOP, server=LEADER + "S"))
     drawn += [each.draw(comparison.overview) for number in range(60) for each in [ActionGenerator(1, number)] * 40]
     assert {each.do for each in drawn} == set(Verb)
     assert {each.via for each in drawn} == set(Via)
+
+
+def test_every_endpoint_of_the_api_has_a_faulty_request() -> None:
+    """The table also has the requests of the system account."""
+    served = {".".join(each.words) for each in (*api_service._FOR_META, *api_service._FOR_STREAM)}
+    assert served <= {each.partition(".{")[0] for each in REQUESTS}
 
 
 def lose_disks(target: Cores, monkeypatch: pytest.MonkeyPatch) -> None:

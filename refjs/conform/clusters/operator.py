@@ -25,7 +25,7 @@ API: Final = "$JS.API."
 NO_RESPONDERS: Final = 503
 _REPLIES: Final = b"1"
 _ADVISORIES: Final = b"2"
-_ACCOUNTS: Final = {Via.SYSTEM: SYSTEM, Via.IMPORT: IMPORTER}
+_ACCOUNTS: Final = {Via.SYSTEM: SYSTEM, Via.IMPORT: IMPORTER, Via.DISABLED: IMPORTER}
 _OPTIONS: Final = {"verbose": False, "protocol": 1, "headers": True, "no_responders": True}
 _TIMEOUT: Final[Nanos] = 12 * SECOND
 """How long an action waits for its response. A new group may need a whole election timeout."""
@@ -96,8 +96,8 @@ class Operator:
     def _act_as_client(self, action: Action, server: str) -> Json:
         entry = LEAF if action.via is Via.LEAF else self.up[action.entry % len(self.up)]
         conn, subject = self.connect(entry, _ACCOUNTS.get(action.via, OWNER)), self._subject(action.subject, action.via)
-        if action.via is Via.LEAF:
-            self._await_hub(conn)
+        if action.via in (Via.LEAF, Via.IMPORT):
+            self._await_route(conn, action.via)
         if action.do is Verb.FETCH:
             return self._fetch(conn, subject, action.count)
         if action.do is Verb.PUBLISH:
@@ -105,7 +105,11 @@ class Operator:
         if action.do is Verb.RESTORE:
             return self._restore(conn, subject)
         body = "" if action.json is None else json.dumps(action.json).replace(SERVER, server)
-        return self.request(conn, [(subject, body.encode())], _TIMEOUT)[0]
+        return self._await(self._ask(conn, subject, body.encode(), _block_of(action.headers)))
+
+    def _await(self, inbox: bytes) -> Json:
+        self.wait(_TIMEOUT, partial(self._responses.__contains__, inbox))
+        return _json_of(self._responses.pop(inbox, None))
 
     def _subject(self, subject: str, via: Via) -> str:
         domain = self.servers.layout.domain
@@ -114,22 +118,24 @@ class Operator:
             prefix = f"$JS.{domain}.API."
         return subject.replace(API, prefix).replace(ACCOUNT, self.servers.account_id(OWNER))
 
-    def _await_hub(self, conn: str) -> None:
-        """Wait until the leaf node has a route to the cluster, which it loses if its hub server stops."""
-        end, probe = self.servers.now() + _TIMEOUT, [(self._subject(f"{API}STREAM.NAMES", Via.LEAF), b"")]
+    def _await_route(self, conn: str, via: Via) -> None:
+        """Send reading requests until the way to the API exists.
+
+        A leaf node loses its route if its hub server stops. The first request through an import subscribes to the
+        replies, and its own reply can be faster than that subscription.
+        """
+        end, probe = self.servers.now() + _TIMEOUT, [(self._subject(f"{API}STREAM.NAMES", via), b"")]
         while self.request(conn, probe, SECOND) == [{"error": {"code": NO_RESPONDERS}}] and self.servers.now() < end:
             self.wait(_POLL)
 
     def _publish(self, conn: str, action: Action) -> Json:
         """Publish messages, and return the response to the last one."""
         for number in range(1, action.count + 1):
-            headers = {name: [value] for name, value in action.headers.items()}
+            headers = dict(action.headers)
             if "Nats-Batch-Id" in headers:
-                headers["Nats-Batch-Sequence"] = [str(number)]
-                headers |= {"Nats-Batch-Commit": ["1"]} if number == action.count else {}
-            inbox = self._ask(conn, action.subject, b"message", header_block_of(headers) if headers else b"")
-            self.wait(_TIMEOUT, partial(self._responses.__contains__, inbox))
-            response = _json_of(self._responses.pop(inbox, None))
+                headers["Nats-Batch-Sequence"] = str(number)
+                headers |= {"Nats-Batch-Commit": "1"} if number == action.count else {}
+            response = self._await(self._ask(conn, action.subject, b"message", _block_of(headers)))
             if response is None or number == action.count:
                 return response
         return None
@@ -253,6 +259,10 @@ class Operator:
 
 def _inbox(conn: str) -> bytes:
     return b"_INBOX." + conn.replace(" ", "_").encode()
+
+
+def _block_of(headers: dict[str, str]) -> bytes:
+    return header_block_of({name: [value] for name, value in headers.items()}) if headers else b""
 
 
 def _json_of(response: MsgReceived | None) -> Json:

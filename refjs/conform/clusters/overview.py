@@ -68,7 +68,11 @@ class Overview:
             self.streams[name] = facts._replace(leader=leader)
             if jetstream is not None:
                 replica = jetstream.streams[OWNER].hosts[name].replica
-                configs = {each.name: each.config for each in replica.consumers.values() if not each.config.direct}
+                # The consumers of mirrors and sources have random names.
+                named = [
+                    each for each in replica.consumers.values() if not (each.config.direct or each.config.sourcing)
+                ]
+                configs = {each.name: each.config for each in named}
                 self.streams[name] = self.streams[name]._replace(
                     consumers=sorted(configs),
                     last_seq=replica.stream.store.last_seq,

@@ -34,7 +34,7 @@ from refjs.wire.parser import Parser
 
 LEAF: Final = "leaf"
 """The name of the leaf node."""
-_CLUSTER: Final = "oracle"
+CLUSTER: Final = "oracle"
 _PAUSE_SECONDS: Final = 10
 _PAGE_SECONDS: Final = 3
 _LAME_DUCK_SECONDS: Final = 8
@@ -139,7 +139,7 @@ class Cores(Servers):
         layout, cluster = self.layout, self.cluster
         security = replace(security_of(_with_system(layout.setup)), system_account=setups.SYSTEM)
         options = BrokerOptions(
-            name, name, cluster_name=_CLUSTER, domain=layout.domain, profile=self._profile, security=security
+            name, name, cluster_name=CLUSTER, domain=layout.domain, profile=self._profile, security=security
         )
         founders = [ServerId(each) for each in layout.servers]
         member = ClusterOptions(ServerId(name), founders, name not in founders, [*self.tags[name]], self._spread)
@@ -263,7 +263,7 @@ class Processes(Servers):
             "system_account": setups.SYSTEM,
             **setups.settings_of(setup),
             "jetstream": {key: value for key, value in jetstream.items() if value},
-            "cluster": {"name": _CLUSTER, "listen": self._address(name, "routes"), "routes": routes},
+            "cluster": {"name": CLUSTER, "listen": self._address(name, "routes"), "routes": routes},
             "http": self._address(name, "http"),
             "lame_duck_grace_period": "1s",
             **({"server_tags": [*self.tags[name]]} if self.tags[name] else {}),

@@ -62,7 +62,7 @@ _NEEDS_NO_BODY: Final = ("DELETE", "PURGE", "STEPDOWN", "PAUSE", "RESET", "STREA
 
 
 def faulty_requests(template: str, stream: str, consumer: str, *, has_importer: bool) -> Iterator[Action]:
-    """Yield the variants of one of the ``REQUESTS`` about a stream and a consumer, which need not exist."""
+    """Yield the variants of one of the ``REQUESTS`` about a stream and a consumer, which exist if it names them."""
     names, is_of_system = {"stream": stream, "consumer": consumer, "account": ACCOUNT}, template.startswith(_OF_SYSTEM)
     via = Via.SYSTEM if is_of_system else Via.OWNER
     request = Action(do=Verb.REQUEST, subject=API + template.format(**names), json=REQUESTS[template], via=via)

@@ -12,6 +12,8 @@ from refjs.conform.clusters import actions
 from refjs.conform.clusters.actions import ACCOUNT, IMPORTER, OWNER, SERVER, Action, Layout, Verb, Via
 from refjs.conform.clusters.operator import API
 from refjs.conform.clusters.overview import Overview, StreamFacts
+from refjs.conform.clusters.servers import CLUSTER
+from refjs.conform.generator.faulty_requests import REQUESTS, faulty_requests
 from refjs.conform.matching import Json
 from refjs.conform.traces.setup import Account, Import, Limits, Setup
 from refjs.types.config import Retention, StorageKind
@@ -50,6 +52,8 @@ class ActionGenerator:
         self._is_odd = self._happens(0.4)
         self._has_outages = any(kind in _OUTAGES for kind, _ in self._kinds)
         self._has_headers = self._happens(0.4)
+        self._stays_leaderless = self._has_outages and self._happens(0.25)
+        """Whether the trace stops a majority of the servers, and sends faulty requests before it starts them again."""
         self._name = _STREAMS[0]
         self._state: Overview
 
@@ -86,7 +90,9 @@ class ActionGenerator:
         for _ in range(_ATTEMPTS):
             self._name = self._pick(*state.streams, *state.streams, *_STREAMS[: 1 + self._happens(0.3)])
             kind = self._chance.choices(kinds, weights)[0] if state.streams else ActionGenerator.create_stream
-            if not state.meta_leader and self._happens(0.5):
+            if self._stays_leaderless and state.streams and self._happens(0.3 if state.meta_leader else 0.8):
+                kind = ActionGenerator.stop_server if state.meta_leader else ActionGenerator.send_faulty_request
+            elif not state.meta_leader and self._happens(0.5):
                 kind = ActionGenerator.start_server
             choices = [each for each in kind(self) if state.server_for(each) is not None]
             if choices:
@@ -100,7 +106,7 @@ class ActionGenerator:
         ways += [Via.IMPORT] * (len(layout.setup.accounts) > 1 and action.do is Verb.REQUEST)
         is_free = action.do in (Verb.REQUEST, Verb.PUBLISH, Verb.FETCH) and action.via is Via.OWNER
         via = self._pick(*ways) if is_free else action.via
-        if action.json is not None and self._is_odd and self._happens(0.1):
+        if action.json is not None and self._is_odd and self._happens(0.1) and not action.headers:
             bodies = [{}, {"peer": "unknown"}, {"placement": {"preferred": "x"}}]
             # If the request names no server, the cluster may move any replica.
             action = replace(action, json=self._pick(7, *bodies * (action.name != "ACCOUNT.STREAM.MOVE")))
@@ -204,12 +210,21 @@ class ActionGenerator:
             yield self._request(f"CONSUMER.PAUSE.{path}", self._pick(None, {"pause_until": "2099-01-01T00:00:00Z"}))
             yield self._request(f"CONSUMER.{self._pick('DELETE', 'RESET')}.{path}")
 
+    def send_faulty_request(self) -> Iterator[Action]:
+        """Send any request of the API with a fault, or one that only reads."""
+        template, has_importer = self._pick(*REQUESTS), len(self.layout.setup.accounts) > 1
+        if self._stream is not None and (self._stream.consumers or "{consumer}" not in template):
+            consumer = self._pick(*self._stream.consumers or _CONSUMERS)
+            yield from faulty_requests(template, self._name, consumer, has_importer=has_importer)
+
     # -- leaders and peers ----------------------------------------------------------------------------------------
 
     def step_down(self) -> Iterator[Action]:
         """Ask the leader of a stream, of a consumer or of the meta group to step down."""
         role = self._role() if self._happens(0.4) else ""
+        placements = [{"tags": [self._pick("a", "b", "c")]}, {"cluster": CLUSTER}]
         body = {"placement": {"preferred": SERVER}} if role else None
+        body = {"placement": self._pick(*placements)} if not role and self._happens(0.3) else body
         yield from [self._request(f"STREAM.LEADER.STEPDOWN.{self._name}", body, role)] * 2
         yield self._request("META.LEADER.STEPDOWN", body, role, Via.SYSTEM)
         for name in self._stream.consumers if self._stream else ():
@@ -219,6 +234,11 @@ class ActionGenerator:
         """Take one replica of a stream off its server."""
         for verb in ("REMOVE", "EVACUATE") if self._may_move() else ():
             yield self._request(f"STREAM.PEER.{verb}.{self._name}", {"peer": SERVER}, self._role())
+
+    def remove_consumer_peer(self) -> Iterator[Action]:
+        """Ask to take a consumer off one of its stream's servers, or off another server."""
+        for name in self._stream.consumers if self._stream and not self._stream.has_small_consumer else ():
+            yield self._request(f"CONSUMER.PEER.EVACUATE.{self._name}.{name}", {"peer": SERVER}, self._role())
 
     def move_stream(self) -> Iterator[Action]:
         """Move one replica of a stream, or cancel a move."""
@@ -300,7 +320,9 @@ KINDS: Final[tuple[tuple[Callable[[ActionGenerator], Iterator[Action]], float, f
     (ActionGenerator.update_stream, 6, 0.7),
     (ActionGenerator.delete_stream, 1, 0.5),
     (ActionGenerator.restore_stream, 1.5, 0.3),
+    (ActionGenerator.send_faulty_request, 20, 0.45),
     (ActionGenerator.step_down, 3, 0.6),
+    (ActionGenerator.remove_consumer_peer, 2, 0.3),
     (ActionGenerator.remove_peer, 3, 0.5),
     (ActionGenerator.move_stream, 3, 0.5),
     (ActionGenerator.remove_server, 2, 0.5),
