@@ -19,7 +19,7 @@ from refjs.cluster.placement import Candidate, choose, zone_of
 from refjs.cluster.replica_health import ReplicaHealth
 from refjs.cluster.replica_work import IN_PARTS, Topic
 from refjs.cluster.roster import Roster
-from refjs.cluster.sole_founders import SoleFounders
+from refjs.cluster.waiting_founders import WaitingFounders
 from refjs.engine.logs import Logs, fault_of
 from refjs.engine.timers import Timers
 from refjs.errors.table import ApiError
@@ -129,7 +129,7 @@ class ClusterLogs(Logs):
         self.timers = Timers()
         """The timers for the Raft deadlines of all groups."""
         self._early_votes = EarlyVotes()
-        self._founders = SoleFounders()
+        self._founders = WaitingFounders()
         self._lines: list[LogLine] = []
         self.left_out: set[ServerId] = set()
         """The other servers that are cut off from the meta leader together with this server.
@@ -214,12 +214,12 @@ class ClusterLogs(Logs):
             raft.await_leader(assignment.term)
         is_first = is_initial_member and self._first_leader(assignment, is_new=is_new) == self._options.me
         begins = is_first and raft.last_index == 0
-        if servers == [self._options.me] and raft.last_index == 0 and not is_new:
-            self._founders.add(group, assignment, self.now)
-        elif begins or not group.has_others():  # a group with one voter does not need to wait for an election timeout
+        if begins or not group.has_others():  # a group with one voter does not need to wait for an election timeout
             raft.campaign_now(self.now)
         else:
             raft.campaign_soon(group.turn(), self.now)
+        if is_initial_member and raft.last_index == 0 and not is_new:
+            self._founders.add(group, assignment, self.now)
         self.follow(assignment)
         return log, Replica(config, assignment.timestamp, profile, group.body_store)
 

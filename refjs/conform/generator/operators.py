@@ -222,8 +222,8 @@ class ActionGenerator:
     def step_down(self) -> Iterator[Action]:
         """Ask the leader of a stream, of a consumer or of the meta group to step down."""
         role = self._role() if self._happens(0.4) else ""
-        placements = [{"tags": [self._pick("a", "b", "c")]}, {"cluster": CLUSTER}]
-        body = {"placement": {"preferred": SERVER}} if role else None
+        placements: list[_Object] = [{"tags": [self._pick("a", "b", "c")]}, {"cluster": CLUSTER}]
+        body: Json = {"placement": {"preferred": SERVER}} if role else None
         body = {"placement": self._pick(*placements)} if not role and self._happens(0.3) else body
         yield from [self._request(f"STREAM.LEADER.STEPDOWN.{self._name}", body, role)] * 2
         yield self._request("META.LEADER.STEPDOWN", body, role, Via.SYSTEM)

@@ -7,7 +7,7 @@ from typing import Final
 
 import pytest
 
-from refjs.cluster.sole_founders import SoleFounders
+from refjs.cluster.waiting_founders import WaitingFounders
 from refjs.replica.stream_bodies import StreamBodies
 from refjs.storage.body_store import BodyStore
 from refjs.stream import message_index, paging
@@ -83,7 +83,7 @@ def keep_index_copies_together(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def found_group_again(monkeypatch: pytest.MonkeyPatch) -> None:
     """Let a server that lost its disk elect itself at once, if an old assignment names it as the only replica."""
-    monkeypatch.setattr(SoleFounders, "add", lambda _, group, __, now: group.raft.campaign_now(now))
+    monkeypatch.setattr(WaitingFounders, "add", lambda *_: None)
 
 
 @pytest.mark.parametrize(

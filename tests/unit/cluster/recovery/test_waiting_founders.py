@@ -1,4 +1,4 @@
-"""A server that created a stream with one replica, and then lost its disk, does not create the stream again."""
+"""The first servers of a scaled stream do not create it again after they have lost their disks."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from typing import Final
 
 import pytest
 
+from refjs.cluster.messages import GroupMessage
 from refjs.types.units import MILLISECOND, SECOND
 from tests.support.cluster_net import ClusterNet, cluster
 
@@ -62,3 +63,27 @@ def test_the_only_server_of_a_stream_creates_it_again_once_its_metadata_is_curre
     replace_disk(net, founder)
     net.run(3 * SECOND)
     assert net.connect(other).store("s", b"new")["seq"] == 1
+
+
+@pytest.mark.req("CLU-REC-001")
+def test_both_founders_of_a_stream_with_five_replicas_may_lose_their_disks() -> None:
+    """They do not elect each other, although the real leader cannot reach them at first."""
+    net = cluster(size=5)
+    client = net.connect("n1")
+    group = client.api("STREAM.CREATE.S", CONFIG | {"num_replicas": 2})["cluster"]
+    founders = [group["leader"], group["replicas"][0]["name"]]
+    client.store("s", b"old")
+    assert "error" not in client.api("STREAM.UPDATE.S", CONFIG | {"num_replicas": 5})
+    net.run(5 * SECOND)
+    for name in founders:
+        net.kill(name)
+    net.run(10 * SECOND)
+    net.loses = lambda _, __, message: (
+        isinstance(message, GroupMessage) and "/S-" in message.group and message.message.source not in founders
+    )
+    for name in founders:
+        net.wipe(name)
+        net.start(name)
+    assert not net.run_until(
+        lambda: any(net.groups("/S-")[name].raft.leads() for name in founders if name in net.groups("/S-")), 15 * SECOND
+    )

@@ -1,8 +1,8 @@
-"""Keeps a server that lost its disk from founding the group of a single-replica stream again (CLU-REC-001).
+"""Keeps servers that lost their disks from founding a stream's Raft group a second time (CLU-REC-001).
 
-Such a server replays the metadata from its start. An old assignment can name it as the only member of a group that has
-since gained other members. If it elected itself, it would acknowledge messages that the real group never gets, and its
-entries would have the same terms and indexes as other entries of that group. It therefore waits for current metadata.
+Such a server replays the metadata from its start. An old assignment can name it as a founder of a group that has since
+gained other members. A leader that the founders elected would acknowledge messages that the real group never gets. Its
+entries would also have the same terms and indexes as other entries. The founders therefore wait for current metadata.
 """
 
 from __future__ import annotations
@@ -19,17 +19,26 @@ _CONTACT: Final[Nanos] = 10 * SECOND
 
 @final
 class _Waiting:
-    __slots__ = ("assignment", "group", "since")
+    __slots__ = ("assignment", "election_at", "founders", "group", "since")
 
     def __init__(self, group: Group, assignment: AssignStream, since: Nanos) -> None:
         self.group = group
         self.assignment = assignment
+        self.founders = set(assignment.initial_members)
+        self.election_at = group.raft.state.election_at
         self.since = since
+
+    def may_found(self, now: Nanos) -> bool:
+        """Return whether no other server can have the group's log."""
+        move = self.assignment.move
+        if move is not None and self.founders.issuperset(move.origin) and now >= self.since + _CONTACT:
+            return True
+        return self.founders.issuperset(self.assignment.holders())
 
 
 @final
-class SoleFounders:
-    """The groups with an empty log that this server may have to found alone."""
+class WaitingFounders:
+    """The groups of which this server is a founder with an empty log, and whose entries it may have lost."""
 
     def __init__(self) -> None:
         self.waiting: dict[str, _Waiting] = {}
@@ -43,8 +52,10 @@ class SoleFounders:
         """Postpone a waiting group's election again, because any Raft message can have reset its timer."""
         if group.name not in self.waiting:
             return
-        if group.raft.last_index:  # A leader has made contact, so the log says who the members are.
+        state = group.raft.state
+        if group.raft.last_index:  # A leader or a repair has restored entries, which say who the members are.
             del self.waiting[group.name]
+            group.raft.postpone_election(min(state.election_at, now + state.election_timeout))
         else:
             group.raft.postpone_election(now + HOUR)
 
@@ -54,13 +65,11 @@ class SoleFounders:
             self.waiting[assignment.group].assignment = assignment
 
     def release(self, now: Nanos) -> None:
-        """Start the elections of the groups that have no other members. The metadata must be current."""
+        """Allow the elections of the groups that have only their founders. The metadata must be current."""
         for name, each in list(self.waiting.items()):
-            me, move = each.group.raft.me, each.assignment.move
-            is_abandoned = move is not None and move.origin == [me] and now >= each.since + _CONTACT
             if each.group.dropped:
                 del self.waiting[name]
-            elif is_abandoned or each.assignment.holders() == [me]:
+            elif each.may_found(now):
                 del self.waiting[name]
-                each.group.raft.campaign_now(now)
+                each.group.raft.postpone_election(max(each.election_at, now))
                 each.group.touch()
