@@ -423,8 +423,7 @@ class Trace:
         pages = judge.page_places(self.servers, name)
         if pages:
             places = self.rng.choice(pages)
-            records = judge.places_of(self.servers, name)
-            hit = {seq for seq, each in records.items() if any(a.overlaps(b) for a in each for b in places)}
+            hit = self._messages_in(name, places)
             hit |= self._hit | {
                 seq for seq, each in self.model.messages.items() if each.headers and seq in self._unproven
             }
@@ -433,6 +432,13 @@ class Trace:
             for place in places:
                 self._tamper(name, place)
             self._check_damage(hit, is_everywhere=self.replicas == 1)
+
+    def _messages_in(self, name: str, damaged: list[Place]) -> set[int]:
+        """Return the messages with a record in a damaged range. A restart undoes the moves of a single replica."""
+        servers = self.servers
+        saved = judge.saved_places_of(servers, name) if servers.is_cluster and self.replicas == 1 else {}
+        records = {seq: each + saved.get(seq, []) for seq, each in judge.places_of(servers, name).items()}
+        return {seq for seq, each in records.items() if any(a.overlaps(b) for a in each for b in damaged)}
 
     def _prepare_damage(self) -> None:
         self._check_all()
@@ -446,10 +452,9 @@ class Trace:
         servers, hit = self.servers, set(self.model.messages)
         self._note(ranges)
         for name in servers.hosts():
-            damaged, places = ranges.get(name, Place("", 0, 0)), judge.places_of(servers, name)
-            saved = judge.saved_places_of(servers, name) if servers.is_cluster and self.replicas == 1 else {}
-            hit &= {seq for seq, each in places.items() if any(map(damaged.overlaps, each + saved.get(seq, [])))}
-            self._unproven.add(judge.last_before(places, damaged))
+            damaged = ranges.get(name, Place("", 0, 0))
+            hit &= self._messages_in(name, [damaged])
+            self._unproven.add(judge.last_before(judge.places_of(servers, name), damaged))
         self._hit |= hit
         # An empty message outlives its damaged record, but only for as long as its index page can be read.
         hit |= {seq for seq, each in self.model.messages.items() if seq in self._hit and not judge.body_of(each)}
