@@ -207,8 +207,8 @@ class StreamLog(Log[GroupEntry]):
                 self._skip_to(last, holes.get(expected))
                 is_after_loss = True
             # The stream can fall behind the recorded sequence if the replay rejected a counter increment that was
-            # originally accepted.
-            elif self.replica.revision and last > self.replica.stream.store.last_seq:
+            # originally accepted. A stream has no revision if its first entry was lost.
+            elif (self.replica.revision or is_after_loss) and last > self.replica.stream.store.last_seq:
                 self._skip_to(last, None, "a log entry depends on a lost message")
                 is_after_loss = True
             expected = index + 1

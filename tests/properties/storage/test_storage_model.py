@@ -41,6 +41,7 @@ FOUND: Final = (
     831_055,  # A damaged log ended in a term's empty entry, so its replica discarded the only copies of two messages.
     850_280,  # The copies of a batch lay between a publish and the damaged entry that proved its outcome.
     901_914,  # An index page shared its compressed file with the only durable record of a moved message.
+    912_132,  # The entry that configured a stream was damaged, and a replay then ignored a gap in the sequences.
 )
 
 
