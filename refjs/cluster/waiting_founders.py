@@ -1,8 +1,9 @@
 """Keeps servers that lost their disks from founding a stream's Raft group a second time (CLU-REC-001).
 
-Such a server replays the metadata from its start. An old assignment can name it as a founder of a group that has since
-gained other members. A leader that the founders elected would acknowledge messages that the real group never gets. Its
-entries would also have the same terms and indexes as other entries. The founders therefore wait for current metadata.
+A founder is one of the servers on which a stream was created. After losing its disk, it replays the whole metadata log,
+including the stream's first assignment. The group may have gained other members since then. If the founders elected a
+leader among themselves, that leader would acknowledge messages that the real group never gets. Its entries would also
+reuse the terms and indexes of the real group's entries. The founders therefore wait until their metadata is current.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ class _Waiting:
 
 @final
 class WaitingFounders:
-    """The groups of which this server is a founder with an empty log, and whose entries it may have lost."""
+    """The groups that this server founded and whose log is empty, possibly because the server lost its disk."""
 
     def __init__(self) -> None:
         self.waiting: dict[str, _Waiting] = {}

@@ -155,7 +155,7 @@ class MessageIndex:
         self.missing: dict[Seq, None] = {}
         """The messages whose bodies this replica does not have. Their rows have the location 0."""
         self._superseded: list[tuple[int, int]] = []
-        """The location and the size of each copy of an evicted page that the newest checkpoint still needs."""
+        """The location and size of the page copies that eviction has replaced, but the newest checkpoint still uses."""
         self._is_frozen = False
 
     def __contains__(self, seq: Seq) -> bool:
@@ -489,8 +489,8 @@ class MessageIndex:
         An evicted page is written ``twice``, so that it has a second copy until the next checkpoint. The first copies
         of all pages are written before the second copies, so that one damaged disk block cannot destroy both.
 
-        Even a read can evict a page, for example while a secure delete deletes and overwrites all unused records. The
-        copies to which the newest checkpoint refers therefore stay in use until the next checkpoint.
+        The old copies of an evicted page stay in use until the next checkpoint, because the current one refers to them.
+        Otherwise, a secure delete could destroy them: it reads pages, which evicts others, and erases unused records.
         """
         large = [deflate and len(page.rows) >= _DEFLATED_MIN * _ROW_SIZE for page in pages]
         encoded = [encode_page(bytes(page.rows), _ROW_SIZE, deflate=large[at]) for at, page in enumerate(pages)]

@@ -85,7 +85,7 @@ class SingleReplicaRecovery:
         """Return whether the journal describes the log's first file, and no segment can hold a message."""
         journal = group.bodies.journal
         has_segments = any(".seg" in name.rpartition("/")[2] for name in self._logs.disk.list(f"{group.name}/"))
-        # Each start writes all facts again, so damage before the journal's end hides no sequence.
+        # Each start appends the journal's records again, so only its end has to be readable.
         return not has_segments and journal.first_indexes() == [1] and journal.has_intact_end(1)
 
     def _skip_damage(self, group: Group, host: StreamHost, found: Survivors, label: str, now: Nanos) -> None:

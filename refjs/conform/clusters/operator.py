@@ -119,10 +119,10 @@ class Operator:
         return subject.replace(API, prefix).replace(ACCOUNT, self.servers.account_id(OWNER))
 
     def _await_route(self, conn: str, via: Via) -> None:
-        """Send reading requests until the way to the API exists.
+        """Send STREAM.NAMES requests until the API can be reached.
 
-        A leaf node loses its route if its hub server stops. The first request through an import subscribes to the
-        replies, and its own reply can be faster than that subscription.
+        A leaf node loses its route if its hub server stops. The response to the first request through an import can be
+        lost, because the other servers do not know the import's reply subscription yet.
         """
         end, probe = self.servers.now() + _TIMEOUT, [(self._subject(f"{API}STREAM.NAMES", via), b"")]
         while self.request(conn, probe, SECOND) == [{"error": {"code": NO_RESPONDERS}}] and self.servers.now() < end:

@@ -1,4 +1,4 @@
-"""Lists the requests of a cluster's API with one fault each. A cluster must refuse them, whichever server answers."""
+"""Builds API requests that change nothing in a cluster. Most have one fault, and the others only read."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from refjs.conform.clusters.operator import API
 from refjs.conform.matching import Json
 
 _UNKNOWN: Final = "X"
-"""The name of no stream, consumer, server or account."""
+"""A name that no stream, consumer, server or account has."""
 _PEER: Final = {"peer": _UNKNOWN}
 _CONFIG: Final = {"name": _UNKNOWN, "max_age": -1}
 _CONSUMER: Final = {"stream_name": _UNKNOWN, "config": {"durable_name": _UNKNOWN, "ack_wait": -1}}
@@ -62,7 +62,7 @@ _NEEDS_NO_BODY: Final = ("DELETE", "PURGE", "STEPDOWN", "PAUSE", "RESET", "STREA
 
 
 def faulty_requests(template: str, stream: str, consumer: str, *, has_importer: bool) -> Iterator[Action]:
-    """Yield the variants of one of the ``REQUESTS`` about a stream and a consumer, which exist if it names them."""
+    """Yield the variants of one of the ``REQUESTS`` for an existing stream and consumer."""
     names, is_of_system = {"stream": stream, "consumer": consumer, "account": ACCOUNT}, template.startswith(_OF_SYSTEM)
     via = Via.SYSTEM if is_of_system else Via.OWNER
     request = Action(do=Verb.REQUEST, subject=API + template.format(**names), json=REQUESTS[template], via=via)
