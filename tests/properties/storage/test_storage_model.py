@@ -42,14 +42,21 @@ FOUND: Final = (
     850_280,  # The copies of a batch lay between a publish and the damaged entry that proved its outcome.
     901_914,  # An index page shared its compressed file with the only durable record of a moved message.
     912_132,  # The entry that configured a stream was damaged, and a replay then ignored a gap in the sequences.
+    930_970,  # An empty message shared a compressed file with one damaged index page, and then lost its own page.
 )
+FOUND_WITH_SCALING: Final = (
+    912_072,  # A full follower used up its reserve by erasing stray records after it had fetched a snapshot.
+)
+_FEATURES: Final = dict.fromkeys(FOUND, frozenset({*STEPS, *OPTIONS}))
+"""The features that existed when each seed was found. Later ones would change its trace."""
+_FEATURES.update(dict.fromkeys(FOUND_WITH_SCALING, frozenset({*STEPS, *OPTIONS, "scaled"})))
 
 
 @pytest.mark.req("STR-SEQ-004", "STR-MDEL-001", "CLU-REC-001", "CLU-REC-010")
-@pytest.mark.parametrize("seed", [*range(12), *FOUND])
+@pytest.mark.parametrize("seed", [*range(12), *_FEATURES])
 def test_a_random_trace_leaves_exactly_the_messages_of_the_model(seed: int) -> None:
     """No trace loses a message, keeps an erased one, or leaks disk space or memory."""
-    play(seed, only=frozenset({*STEPS, *OPTIONS} if seed in FOUND else ()))
+    play(seed, only=_FEATURES.get(seed, frozenset()))
 
 
 def forget_bounds_after_empty_messages(monkeypatch: pytest.MonkeyPatch) -> None:

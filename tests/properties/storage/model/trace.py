@@ -44,12 +44,13 @@ STEPS: Final = {
 }
 """The kinds of step, each with its weight. ``Trace`` has a method of each name."""
 OPTIONS: Final = ("empty", "large", "ids", "limits", "compression", "encryption", "small_sizes", "wrap", "interrupted")
-LATER_OPTIONS: Final = ("scaled",)
+LATER_OPTIONS: Final = ("scaled", "erase_when_full")
 """These options have their own random numbers, so that a seed from before them still gives the same steps."""
 _SUBJECTS: Final = (b"s.a", b"s.b", b"s.c", b"s.d")
 _NEVER: Final = 10**15
 _CAPACITY: Final = 256 << 20
 _DISK_FULL: Final = 10023
+_DELETE_FAILED: Final = 10057
 _NUMBERS: Final = 97
 """The number of segment numbers in a trace with the feature ``wrap``. Small segments need more of them."""
 
@@ -360,7 +361,8 @@ class Trace:
             servers.drives[name].capacity = servers.drives[name].used + rng.choice([0, 1_000, 50_000])
         servers.run(3 * SECOND)
         steps = [self._try_publish, self.delete, self.purge, self.consume, self._restart_when_full]
-        for step in rng.choices(steps + [self.erase] * ("compression" not in features), k=4):
+        steps += [self._try_erase] * 3 * ("erase_when_full" in features) if "compression" in features else [self.erase]
+        for step in rng.choices(steps, k=4):
             self.diary.append(f"{step.__name__} on the full disk")
             step()
             self.stored |= self.model.messages
@@ -394,6 +396,18 @@ class Trace:
         elif ack.get("error", {}).get("err_code") != _DISK_FULL:
             assert ack["seq"] == self.model.publish(message), ack
 
+    def _try_erase(self) -> None:
+        """Erase a message of a compressed stream. A leader that has no room to rewrite a file may refuse."""
+        if not (seq := self._choose_seq()):
+            return
+        client = self.client
+        reply = client.api("STREAM.MSG.DELETE.S", {"seq": seq})
+        if reply.get("error", {}).get("err_code") != _DELETE_FAILED:
+            assert reply["success"]
+            token = self.model.messages.pop(seq).token
+            self.erased.add(token)
+            judge.check_erased(self.servers, [client.server], {token})
+
     def damage(self) -> None:
         """Overwrite a random range of one of the stream's files on one server."""
         self._prepare_damage()
@@ -424,6 +438,7 @@ class Trace:
         if pages:
             places = self.rng.choice(pages)
             hit = self._messages_in(name, places)
+            self._hit |= hit if self.replicas == 1 else set()  # A page can share a compressed file with messages.
             hit |= self._hit | {
                 seq for seq, each in self.model.messages.items() if each.headers and seq in self._unproven
             }
