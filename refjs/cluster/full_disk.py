@@ -69,11 +69,11 @@ def reclaim_space(disk: HeadroomDisk, group: Group, jetstream: JetStream) -> Non
 
 
 def look_after_disk(logs: ClusterLogs, roster: Roster, now: Nanos) -> None:
-    """Make idle replicas free their space, and hand each stream to a server that can accept publishes."""
-    if not logs.disk.is_low:
-        return
+    """Make idle replicas free their space and finish erasures, and hand each stream to a server that has room."""
     for group in logs.groups.values():
-        if group.body_store is None:
+        if group.body_store is not None and group.body_store.segments.usage.is_erasing:
+            group.look_at_work()
+        if group.body_store is None or not logs.disk.is_low:
             continue
         group.body_store.is_busy = True
         group.touch()

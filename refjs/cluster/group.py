@@ -48,6 +48,7 @@ class Group:
         "body_store",
         "catch_up",
         "committed",
+        "confirms_erasure",
         "dropped",
         "erased",
         "has_changes",
@@ -114,6 +115,8 @@ class Group:
         """The store for the stream's message bodies. The meta group has no body store."""
         self.erased: list[StoredMessage] = []
         """Securely deleted messages whose contents have not yet been erased from the disk."""
+        self.confirms_erasure = False
+        """Whether this server accepted one of those deletions itself, so that a client waits for its reply."""
         self.state_health = ReplicaHealth.WHOLE
         """The health of the stored state, ignoring the log: ``WHOLE``, ``INCOMPLETE`` or ``BROKEN``."""
         self.is_damage_logged = False
@@ -201,7 +204,7 @@ class Group:
         snapshot, self.snapshot = self.snapshot, None
         if snapshot is None:
             return None
-        self.state_health, self.erased = ReplicaHealth.WHOLE, []
+        self.state_health, self.erased, self.confirms_erasure = ReplicaHealth.WHOLE, [], False
         return snapshot.data
 
     def write_checkpoint(self, replica: Replica, past_max: int) -> bytes:
@@ -376,7 +379,9 @@ class GroupLog(Log[E], Generic[E]):
         return self._group.take_snapshot()
 
     def erase(self, message: StoredMessage) -> None:
-        self._group.erased.append(message)
+        group = self._group
+        group.erased.append(message)
+        group.confirms_erasure |= group.raft.leads() and self._terms[0][1] == group.raft.term
 
     def hands_over(self) -> bool:
         raft = self._group.raft

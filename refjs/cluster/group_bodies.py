@@ -15,25 +15,25 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final, final
 
+from refjs.cluster.stray_entries import find_messages_to_move
 from refjs.raft.durable_state import DiskStore
 from refjs.raft.encoding import data_offset, decode_entry, decode_snapshot, encode_snapshot
 from refjs.raft.messages import Entry, Snapshot
 from refjs.replica.entries import GroupCodec, GroupEntry
 from refjs.replica.erasure import condemn, erase_strays
-from refjs.replica.locations import count_messages, set_locations
+from refjs.replica.locations import set_locations
 from refjs.replica.reclaim import Reclaimer
 from refjs.replica.replica import Replica
 from refjs.replica.sequence_journal import Applied, SequenceJournal
 from refjs.replica.stream_bodies import StreamBodies, survivor_of
-from refjs.storage.body_store import BodyStore, LostBodyError, Survivor
+from refjs.storage.body_store import BodyStore, Survivor
 from refjs.storage.cipher import Cipher, Keyring
 from refjs.storage.codec import Reader, Writer
 from refjs.storage.disk import Disk, DiskError
 from refjs.storage.encrypted_log import EncryptedFile
 from refjs.storage.headroom import HeadroomDisk
-from refjs.storage.log_segments import ENTRY_MAX, entry_location, offset_in_file
+from refjs.storage.log_segments import entry_location
 from refjs.storage.segments import Segments
-from refjs.storage.write_ahead_log import Wal
 from refjs.stream import compaction, paging
 from refjs.stream.copied import Copied
 from refjs.stream.entries import Publish
@@ -105,8 +105,10 @@ class GroupBodies(BodyStore):
     Without the Raft ``log``, the body store can read all its segments, but writes a copy of each new message.
     """
 
-    def __init__(self, disk: Disk, directory: str, cipher: Cipher | None, log: Wal | None = None) -> None:
-        self._log = log
+    def __init__(self, disk: Disk, directory: str, cipher: Cipher | None, log: DiskStore | None = None) -> None:
+        self._log = None if log is None else log.wal
+        self._headroom = disk if isinstance(disk, HeadroomDisk) else None
+        disk = disk if log is None else log.files
         self._checkpoints = f"{directory}/{CHECKPOINTS}"
         self._former_checkpoint = ""
         self._completed = 0
@@ -130,6 +132,8 @@ class GroupBodies(BodyStore):
         self.reclaimer: Reclaimer | None = None
         """What takes the place of ordinary compaction while the disk is low on space."""
         self.checkpoint_size = 0
+        self.room_awaited = 0
+        """The room on the disk, in bytes, for which a postponed erasure waits. A new snapshot can lower the need."""
         self.segments = Segments(disk, directory, cipher)
         self.stream_bodies = StreamBodies(self.segments)
         self.journal = SequenceJournal(disk, f"{directory.rpartition('/')[0]}/seqs")
@@ -180,9 +184,7 @@ class GroupBodies(BodyStore):
             self.gives_back |= bool(self._to_empty)
 
     def finish_erasure(self, store: MessageStore) -> None:
-        """Overwrite the stray records if the last snapshot asks for that, and delete all files that may copy them."""
-        if not self.segments.usage.is_erasing:
-            return
+        """Overwrite the stray records of the last snapshot, and delete all files that may copy them."""
         self._former_checkpoint = ""
         self._remove_checkpoints()
         if self._log is not None:
@@ -236,14 +238,15 @@ class GroupBodies(BodyStore):
 
     def save_download(self, store: MessageStore, encode: Callable[[], bytes], applied: int) -> bytes:
         """Do the same as ``save`` for a snapshot from the leader. ``encode`` returns its checkpoint."""
-        self._begin()
-        self.prepare_erasure(store, [])
+        self.condemn([])
+        if self.check_room_to_erase(store):
+            self.prepare_erasure(store)
         self.downloaded = self._save(store, encode, applied)
         return self.downloaded
 
     def _save(self, store: MessageStore, encode: Callable[[], bytes], applied: int) -> bytes:
         segments, writer = self.segments, Writer()
-        self._parts = self._sparse = self._emptied_to = 0
+        self._parts = self._sparse = self._emptied_to = self.room_awaited = 0
         paging.save_all(store)
         self._completed = segments.logs.complete(applied, segments.usage)
         number = segments.names.serial(segments.number)
@@ -258,8 +261,8 @@ class GroupBodies(BodyStore):
         self.is_unused = False
         state = _INDEX_MARK + writer.done()
         self.checkpoint_size = len(state)
-        if isinstance(self._disk, HeadroomDisk):
-            self._disk.note_checkpoint(len(state))
+        if self._headroom is not None:
+            self._headroom.note_checkpoint(len(state))
         if self._log is not None:
             self._former_checkpoint = self._log.checkpoint_file
             self._log.checkpoint_as = f"{self._checkpoints}{number}" if len(state) >= _APART_MIN else ""
@@ -346,38 +349,44 @@ class GroupBodies(BodyStore):
         """Read all live data and return a description of any damage, or an empty string."""
         return self.segments.check()
 
-    def prepare_erasure(self, store: MessageStore, erased: list[StoredMessage]) -> None:
-        """Mark the records of ``erased`` as stray, and move all other messages out of the stray log entries.
+    def condemn(self, erased: list[StoredMessage]) -> None:
+        """Mark the records of ``erased`` as stray. Every snapshot asks for their erasure until it has been done."""
+        self._begin()
+        for message in erased:
+            condemn(self.stream_bodies, message)
+        self.segments.usage.is_erasing = True
+
+    def check_room_to_erase(self, store: MessageStore) -> bool:
+        """Return whether an erasure would leave half of the disk's remaining room, and update ``room_awaited``."""
+        disk, self.room_awaited = self._headroom, 0
+        if disk is not None and disk.is_low:
+            usage = self.segments.usage
+            moved = sum(find_messages_to_move(store, self.segments).values())
+            rewritten = self.segments.measure_compressed([each[0] for each in usage.strays()])
+            needed = 2 * (moved + rewritten + self.checkpoint_size)
+            disk.measure()
+            self.room_awaited = needed if needed > disk.room else 0
+        return not self.room_awaited
+
+    def prepare_erasure(self, store: MessageStore) -> None:
+        """Move all stored messages out of the stray log entries.
 
         The caller must then write a snapshot with ``save``, and call ``finish_erasure``.
         """
-        self._begin()
-        usage = self.segments.usage
-        for message in erased:
-            condemn(self.stream_bodies, message)
-        usage.is_erasing = True
-        paging.spill_to_disk(store)
-        for number, first, last in usage.strays():
-            if usage.log_layout(number)[0]:
-                self._empty_entries(store, number, first, last)
-        compaction.merge_small_segments(store, usage)
+        for seq in find_messages_to_move(store, self.segments):
+            if not compaction.move_body(store, seq):  # The record is damaged, but may still show the message.
+                compaction.replace_body(store, seq, None)
+        if self._headroom is None or not self._headroom.is_low:
+            compaction.merge_small_segments(store, self.segments.usage)
 
-    def _empty_entries(self, store: MessageStore, number: int, first: int, last: int) -> None:
-        """Empty each log entry in a range of offsets that holds both stored messages and others."""
-        assert store.pages is not None
-        begin, entries = self.segments.usage.log_layout(number)[0], dict[int, list[Seq]]()
-        for seq, location, _ in store.pages.rows_in(number):
-            if first <= offset_in_file(location, begin) <= last:
-                entries.setdefault(location - location % ENTRY_MAX, []).append(seq)
-        for location, seqs in entries.items():
-            try:
-                entry = GroupCodec().decode(decode_entry(self.segments.logs.entry(location, self.segments.usage)).data)
-                has_stray = count_messages(entry) > len(seqs)
-            except LostBodyError:
-                has_stray = True
-            for seq in seqs if has_stray else ():
-                if not compaction.move_body(store, seq):  # The record is damaged, but may still show the message.
-                    compaction.replace_body(store, seq, None)
+    def resume_erasure(self, store: MessageStore) -> None:
+        """Finish the erasure that a restored snapshot asks for, unless it needs more room or another snapshot."""
+        self.segments.remove_unused()
+        if not find_messages_to_move(store, self.segments) and self.check_room_to_erase(store):
+            self.finish_erasure(store)
+
+    def measure_rewrite(self) -> int:
+        return self.stream_bodies.measure_rewrite()
 
     # -- messages -----------------------------------------------------------------------------------------------
 
@@ -468,7 +477,7 @@ def log_of(disk: Disk, group: str, keys: Keyring) -> EncryptedFile:
         snapshot = decode_snapshot(checkpoint) if checkpoint else None
         if snapshot is None or not is_index(snapshot.data):
             return checkpoint
-        old, new = (_body_store(disk, group, key, keys.cipher(key, group)) for key in (former, current))
+        old, new = (GroupBodies(disk, _directory(group, key), keys.cipher(key, group)) for key in (former, current))
         replica, lost = old.restore(snapshot.data, DEFAULT).copied_to(new)
         if lost:
             return None
@@ -489,14 +498,8 @@ def bodies_of(disk: Disk, group: str, log: str, cipher: Cipher | None, store: Di
     for name in disk.list(f"{group}/shelf"):
         if not name.startswith(f"{directory}/"):
             disk.remove(name)
-    if store is None:
-        return _body_store(disk, group, key, cipher)
-    return GroupBodies(store.files, directory, cipher, store.wal)
+    return GroupBodies(disk, directory, cipher, store)
 
 
 def _directory(group: str, key: str) -> str:
     return f"{group}/shelf~{key}" if key else f"{group}/shelf"
-
-
-def _body_store(disk: Disk, group: str, key: str, cipher: Cipher | None) -> GroupBodies:
-    return GroupBodies(disk, _directory(group, key), cipher)

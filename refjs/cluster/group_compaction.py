@@ -25,6 +25,7 @@ from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.raft.durable_state import NO_PAST
 from refjs.storage.body_store import LostBodyError
 from refjs.storage.codec import CorruptData
+from refjs.types.log_line import Level
 from refjs.types.message import LostMessage
 
 
@@ -74,8 +75,10 @@ class GroupCompaction:
             self._maintain(group, jetstream, is_low=is_low)
 
     def _maintain(self, group: Group, jetstream: JetStream, *, is_low: bool) -> None:
-        """Offer a snapshot, compact the log, reclaim disk space and compress, as far as each is due."""
-        disk = self._logs.disk
+        """Continue an erasure, offer a snapshot, compact, reclaim disk space and compress, as far as each is due."""
+        disk, bodies = self._logs.disk, group.body_store
+        if bodies is not None and bodies.segments.usage.is_erasing and bodies.room_awaited <= disk.room:
+            self._erase(group, jetstream)
         if group.raft.state.snapshot_wanted:
             self._offer(group, jetstream)
         if group.is_long(self._entries_max) and may_compact(disk, group):
@@ -183,14 +186,23 @@ class GroupCompaction:
             body_store.give_back()
 
     def _erase(self, group: Group, jetstream: JetStream) -> None:
-        """Erase securely deleted messages from the body store, the log and the retained compacted entries."""
+        """Erase securely deleted messages from the body store, the log and the retained compacted entries.
+
+        A replica without room for that waits, unless it is about to confirm the erasure to a client.
+        """
         erased, group.erased = group.erased, []
+        is_promised, group.confirms_erasure = group.confirms_erasure, False
         host, body_store = jetstream.host_of(group.name), group.body_store
         if host is None or body_store is None:
             return
-        snapshot_download.drop_snapshots(group)
         store = host.replica.stream.store
-        body_store.prepare_erasure(store, erased)
+        body_store.condemn(erased)
+        if not is_promised and not body_store.check_room_to_erase(store):
+            if erased:
+                self._logs.log_about(group, Level.WARN, "a deleted message stays on the disk until space is freed")
+            return
+        snapshot_download.drop_snapshots(group)
+        body_store.prepare_erasure(store)
         group.write_checkpoint(host.replica, NO_PAST)
         body_store.finish_erasure(store)
         self._logs.note_missing(group, host.replica)

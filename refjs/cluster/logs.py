@@ -255,8 +255,7 @@ class ClusterLogs(Logs):
             self.log_about(group, Level.ERROR, damage)
         if bodies.segments.usage.is_erasing:
             group.raft.state.store.forget_past()  # A power failure can have undone the deletion of the old log files.
-            bodies.segments.remove_unused()
-            bodies.finish_erasure(store)
+            bodies.resume_erasure(store)
         if group.has_others():
             unrepaired = {number: "its repair is not finished" for number in known if number in bodies.segments.usage}
             for number, problem in (unrepaired if is_downloaded else bodies.segments.find_damage()).items():

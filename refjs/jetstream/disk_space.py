@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from refjs.engine.engine import Engine
-from refjs.types.config import Compression, StorageKind, StreamConfig
+from refjs.stream.stream import Stream
+from refjs.types.config import Compression, StorageKind
 from refjs.types.log_line import Level
 
 
@@ -16,10 +17,15 @@ def has_disk_space(engine: Engine, storage: StorageKind, size: int) -> bool:
     return False
 
 
-def can_erase(engine: Engine, config: StreamConfig) -> bool:
+def can_erase(engine: Engine, stream: Stream) -> bool:
     """Return whether the disk has room for a secure delete, which rewrites a compressed file uncompressed."""
-    disk = engine.logs.disk
-    return not disk.is_low or config.compression is not Compression.S2 or 3 * disk.room >= 2 * disk.margin
+    disk, bodies = engine.logs.disk, stream.store.body_store
+    if not disk.is_low:
+        return True
+    if stream.config.compression is Compression.S2 and 3 * disk.room < 2 * disk.margin:
+        return False
+    # A file can be older than the disk's present size, and than the stream's present configuration.
+    return bodies is None or 3 * bodies.measure_rewrite() <= 2 * disk.room
 
 
 def log_full_disk(engine: Engine) -> None:

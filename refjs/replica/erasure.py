@@ -44,10 +44,16 @@ def erase_strays(store: MessageStore, bodies: StreamBodies) -> None:
     The newest checkpoint must be durable. If it was written for this erasure, the unused segments are deleted too.
     """
     segments, is_checkpointed = bodies.segments, bodies.segments.usage.is_erasing
+    expanded = 0
     for number, first, last in segments.usage.strays():
         # A compressed file cannot be overwritten in place, so an unused one is only deleted.
         is_obsolete = is_checkpointed and segments.usage.is_deletable(number) and number != segments.former
-        if segments.usage.size(number) and not (is_obsolete and segments.disk.is_compressed(segments.name(number))):
+        is_compressed = segments.disk.is_compressed(segments.name(number))
+        if segments.usage.size(number) and not (is_obsolete and is_compressed):
+            if is_compressed:  # The disk may have room for only one more uncompressed file.
+                if expanded:
+                    bodies.compress_now(expanded)
+                expanded = number
             with suppress(Unreadable):  # Data that the disk cannot read does not need to be erased.
                 erase_range(segments, number, (first, last), _live_offsets(store, bodies, number))
             segments.usage.forget_strays(number)

@@ -133,6 +133,13 @@ class StreamBodies(BodyStore):
         """Compress the next part of the oldest completed segment that is still uncompressed."""
         self.segments.compress(_NO_ORIGIN + REDUNDANT)
 
+    def compress_now(self, number: int) -> None:
+        """Compress the whole segment ``number``."""
+        self.segments.compress_now(number, _NO_ORIGIN + REDUNDANT)
+
+    def measure_rewrite(self) -> int:
+        return self.segments.measure_compressed(list(self.segments.usage.used()))
+
     def claim(self, location: int, size: int) -> None:
         self.segments.usage.claim(location, size + _OVERHEAD)
 

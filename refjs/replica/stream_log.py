@@ -428,7 +428,8 @@ class StreamLog(Log[GroupEntry]):
         needs_checkpoint = is_replayed or stream.derives_bodies() or stream.config is not self._checkpoint_config
         if needs_checkpoint or not is_simple:
             usage.is_erasing = True
-            compaction.merge_small_segments(stream.store, usage)
+            if not self._headroom.is_low:
+                compaction.merge_small_segments(stream.store, usage)
             self.checkpoint()
         self._segments.disk.sync_now()
         erase_strays(stream.store, self.body_store)

@@ -71,6 +71,10 @@ class BodyStore(ABC):
     def add_stray(self, offset: int) -> None:  # noqa: B027 - only files need a secure delete
         """Record that the record at ``offset`` holds message data that the index does not refer to."""
 
+    def measure_rewrite(self) -> int:
+        """Return the size of the largest file that a secure delete may have to write again."""
+        return 0
+
     def read_combined(self, offset: int, other: int) -> bytes:
         """Return a blob whose two copies are damaged in different places. Raise ``LostBodyError`` if that fails."""
         raise LostBodyError("both copies of an index page are damaged")

@@ -573,6 +573,21 @@ class Segments:
         except (CorruptData, Unreadable, DiskFull):
             self.disk.abandon()
 
+    def compress_now(self, number: int, apart: bytes) -> None:
+        """Do all steps of compressing the segment ``number``, which must not be the segment that is in progress."""
+        paused, self.disk.job = self.disk.job, None
+        try:
+            self.disk.job = self._compression(number, apart)
+            while self.disk.job is not None:
+                self.disk.compress()
+        except (CorruptData, Unreadable, DiskFull):
+            self.disk.abandon()
+        self.disk.job = paused
+
+    def measure_compressed(self, numbers: list[int]) -> int:
+        """Return the uncompressed size of the largest compressed segment among ``numbers``, or 0."""
+        return max([self.usage.size(each) for each in numbers if self.disk.is_compressed(self.name(each))], default=0)
+
     def abandon_compression(self) -> None:
         """Remove the partly compressed file, if there is one. Its segment stays uncompressed until the next start."""
         self.disk.abandon()

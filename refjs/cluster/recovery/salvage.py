@@ -75,7 +75,8 @@ def salvage(group: Group, host: StreamHost, entries: dict[int, Entry], last: int
     recount(replica)
     replica.terminated.clear()
     if replica.erased or bodies.segments.usage.is_erasing:
-        bodies.prepare_erasure(replica.stream.store, replica.erased)
+        bodies.condemn(replica.erased)
+        bodies.prepare_erasure(replica.stream.store)
     group.work.lost = replica.stream.lost
     return Salvaged(bodies.save(replica), _describe(sorted(replica.stream.lost)))
 

@@ -345,7 +345,7 @@ class StreamApi:
         host = request.find_stream()
         if host is None:
             return
-        if not asked.no_erase and not can_erase(self._engine, host.replica.stream.config):
+        if not asked.no_erase and not can_erase(self._engine, host.replica.stream):
             request.refuse(table.STREAM_MSG_DELETE_FAILED.filled("no space left to erase a compressed message"))
             return
 

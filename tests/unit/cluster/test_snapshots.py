@@ -123,7 +123,8 @@ def test_a_message_that_was_moved_ahead_is_erased_whole() -> None:
     while store.must_get(1).location == position:
         assert bodies.prepare(replica)
     replica.apply(DeleteMessage(1, 2, erases=True))
-    bodies.prepare_erasure(store, replica.erased)
+    bodies.condemn(replica.erased)
+    bodies.prepare_erasure(store)
     bodies.save(replica)
     bodies.finish_erasure(store)
     assert not [name for name in disk.list("") if b"secret" in disk.read(name)]

@@ -170,6 +170,36 @@ def test_erasing_a_compressed_message_needs_the_margin(by: str, code: int | None
 
 
 @pytest.mark.req("STR-LIM-014")
+def test_erasing_needs_room_for_a_compressed_file_after_compression_is_turned_off() -> None:
+    """The old files stay compressed, so the request is still refused instead of stopping JetStream."""
+    server = _Server(16 * _CAPACITY, compression="s2")
+    for _ in range(1_500):
+        assert server.publish() == 0
+    server.server.advance(SECOND)
+    server.api("STREAM.UPDATE.S", {"name": "S", "subjects": ["s.*"], "compression": "none"})
+    server.fill_by_program()
+    server.server.advance(SECOND)
+    answer: Any = ask(server.client, "STREAM.MSG.DELETE.S", {"seq": 1})
+    assert answer["error"]["err_code"] == 10057
+    server.check()
+
+
+@pytest.mark.req("STR-LIM-014")
+def test_erasing_needs_room_for_only_one_uncompressed_file() -> None:
+    """Every file holds a refused publish, and the stream would not fit on the disk uncompressed."""
+    server = _Server(4 * _CAPACITY, compression="s2")
+    refused = wire.hpub(b"s.0", headers.build(b"", [(b"Nats-Expected-Last-Sequence", b"0")]), b"", b"answer")
+    for seq in range(1, 301):
+        server.stored[seq] = b"." * 20_000
+        server.client.send(wire.pub(b"s.0", server.stored[seq], b"answer") + refused)
+        assert ["error" in json.loads(each.payload) for each in received(server.client)] == [False, True]
+        server.server.advance(SECOND // 10)
+    server.api("STREAM.MSG.DELETE.S", {"seq": 300})
+    del server.stored[300]
+    server.check()
+
+
+@pytest.mark.req("STR-LIM-014")
 def test_writes_resume_after_another_program_frees_space() -> None:
     """The default storage limit of a server that started on the full disk does not get in the way."""
     server = _Server()

@@ -8,6 +8,8 @@ import pytest
 
 from refjs.control.disk import VolatileDisk
 from refjs.types.units import SECOND
+from refjs.wire import client as wire
+from sim.checkers.online.plain_files import read_plain
 from tests.support.cluster_net import Client, ClusterNet, cluster
 
 _CAPACITY: Final = 2 << 20
@@ -132,3 +134,46 @@ def test_a_purge_gets_through_if_both_followers_are_full() -> None:
     assert 0 not in _publish(client, 3)
     assert any((client.api("STREAM.PURGE.S") or {}).get("success") for _ in range(10))
     _assert_recovers(net, client)
+
+
+def _holds(net: ClusterNet, disk: VolatileDisk, text: bytes) -> bool:
+    files = read_plain({name: disk.read(name) for name in disk.list("") if _GROUP in name}, net.keys)
+    return any(text in data for data in files.values())
+
+
+@pytest.mark.req("CLU-REC-011", "STR-MDEL-001")
+@pytest.mark.parametrize("restarts", [False, True], ids=["running", "restarted"])
+def test_a_follower_without_room_erases_a_message_once_space_is_freed(*, restarts: bool) -> None:
+    """The message shares a log entry with others, and the checkpoint after a purge leaves them in that entry."""
+    net, client, disks = _start(["n3"], compression="s2")
+    _publish(client, 20)
+    sender = net.connect("n1")
+    sender.send(b"".join([wire.pub(b"s", each) for each in [b"secret", *[b"other"] * 9]]))
+    _publish(client, 20)
+    _fill_by_program(disks["n3"])
+    net.run(2 * SECOND)
+    assert client.api("STREAM.MSG.DELETE.S", {"seq": 21})["success"]
+    assert client.api("STREAM.PURGE.S", {"seq": 15})["success"]
+    net.run(2 * SECOND)
+    assert [name for name, line in net.lines if "stays on the disk" in line.text] == ["n3"]
+    assert _holds(net, disks["n3"], b"secret")
+    if restarts:
+        net.kill("n3")
+    disks["n3"].remove("other/file")
+    if restarts:
+        net.start("n3")
+    net.run(3 * SECOND)
+    assert not _holds(net, disks["n3"], b"secret")
+    _assert_recovers(net, client)
+
+
+@pytest.mark.req("CLU-REC-011")
+def test_the_margin_of_a_replica_grows_with_its_checkpoint() -> None:
+    """A purge on a full disk has to write checkpoints, which hold every subject."""
+    net, client, _ = _start(["n1"], compact_entries=20, subjects=["s.*"])
+    disk = net.nodes["n1"]._logs.disk
+    before = disk.margin
+    for number in range(100):
+        client.store(f"s.{number:0200}", b"")
+    net.run(2 * SECOND)
+    assert disk.margin > before + 20_000

@@ -1,0 +1,41 @@
+"""Finds the stored messages that share a Raft log entry with a stray copy (docs/decisions/0034).
+
+A secure delete can overwrite only whole entries, so it must move these messages first.
+"""
+
+from __future__ import annotations
+
+from refjs.raft.encoding import decode_entry
+from refjs.replica.entries import GroupCodec
+from refjs.replica.locations import count_messages
+from refjs.storage.body_store import LostBodyError
+from refjs.storage.log_segments import ENTRY_MAX, offset_in_file
+from refjs.storage.segments import Segments
+from refjs.stream import paging
+from refjs.stream.store import MessageStore
+from refjs.types.units import Seq
+
+
+def find_messages_to_move(store: MessageStore, segments: Segments) -> dict[Seq, int]:
+    """Return the size of each stored message whose log entry is in a stray range and also holds other messages."""
+    paging.spill_to_disk(store)
+    assert store.pages is not None
+    entries, found = dict[int, dict[Seq, int]](), dict[Seq, int]()
+    for number, first, last in segments.usage.strays():
+        begin = segments.usage.log_layout(number)[0]
+        for seq, location, size in store.pages.rows_in(number) if begin else ():
+            if first <= offset_in_file(location, begin) <= last:
+                entries.setdefault(location - location % ENTRY_MAX, {})[seq] = size
+    for location, sizes in entries.items():
+        if _has_more_messages(segments, location, len(sizes)):
+            found |= sizes
+    return found
+
+
+def _has_more_messages(segments: Segments, location: int, count: int) -> bool:
+    """Return whether the entry at ``location`` may hold more than ``count`` messages."""
+    try:
+        entry = GroupCodec().decode(decode_entry(segments.logs.entry(location, segments.usage)).data)
+    except LostBodyError:
+        return True
+    return count_messages(entry) > count
