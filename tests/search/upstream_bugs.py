@@ -141,6 +141,36 @@ def pull_negative_batch(client: Client) -> tuple[object, object]:
     return client.ask("$JS.API.CONSUMER.MSG.NEXT.G.C", b'{"no_wait":true}')[:12], b"NATS/1.0 409"
 
 
+def redeliver_after_zero_backoff(client: Client) -> tuple[object, object]:
+    """A message without an ack must be redelivered if the consumer's first ``backoff`` value is 0."""
+    client.create("U")
+    client.consume("U", backoff=[0])
+    client.ask("U.a", b"x")
+    client.ask("$JS.API.CONSUMER.MSG.NEXT.U.C")
+    return client.ask("$JS.API.CONSUMER.MSG.NEXT.U.C", b'{"expires":1000000000}')[:12], b"x"
+
+
+def ack_all_after_max_deliver(client: Client) -> tuple[object, object]:
+    """With the ack policy ``all``, an ack must move the ack floor even if its message has reached the limit."""
+    client.create("V")
+    client.consume("V", ack_policy="all", max_deliver=1)
+    for _ in range(2):
+        client.ask("V.a", b"x")
+        client.ask("$JS.API.CONSUMER.MSG.NEXT.V.C")
+    client.ask("$JS.ACK.V.C.1.2.2.1.0", b"-NAK")
+    client.ask("$JS.API.CONSUMER.MSG.NEXT.V.C", b'{"expires":100000000}')
+    client.send("$JS.ACK.V.C.1.2.2.1.0", b"+ACK")
+    time.sleep(_SETTLE_SECONDS)
+    return client.api("CONSUMER.INFO.V.C")["ack_floor"]["stream_seq"], 2
+
+
+def create_after_restore(client: Client) -> tuple[object, object]:
+    """A create request must succeed if the stream was restored with that configuration and empty ``metadata``."""
+    client.create("W")
+    client.restore("W", metadata={})
+    return client.create("W").get("error"), None
+
+
 def copy_without_api_prefix(client: Client) -> tuple[object, object]:
     """A source that is accepted with an ``external`` setting without ``api`` must copy its origin."""
     client.create("H")
@@ -258,6 +288,9 @@ BUGS: Final[tuple[Callable[[Client], tuple[object, object]], ...]] = (
     break_counter,
     republish_without_destination,
     pull_negative_batch,
+    redeliver_after_zero_backoff,
+    ack_all_after_max_deliver,
+    create_after_restore,
     copy_without_api_prefix,
     copy_with_null_transform,
     mirror_beyond_end,
