@@ -9,6 +9,7 @@ against nats-server. Recorded responses exist for the generated test cases and t
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Sequence
 from hashlib import sha256
 from typing import Final, NamedTuple, final
@@ -38,6 +39,7 @@ from sim.clients.scripts import (
     STEP_DOWN,
     Script,
     configured,
+    deletes_an_origin,
     has_a_mirror,
     has_consumers,
     has_copies,
@@ -72,6 +74,8 @@ _SURVIVING: Final = 3
 """The minimum number of replicas that a stream needs to survive the loss of one replica."""
 _OF_LEADERS: Final = (Ending.KILL_LEADER, Ending.STEP_DOWN)
 _ACCOUNT_INFO: Final = "$JS.API.INFO"
+_ORIGIN_STATUS: Final = re.compile(r"(?<!config)\.(mirror|sources\[\d+\])(\.active)?$")
+"""Matches the status of a mirror or source. A restart forgets that it has ever reached its origin."""
 _UNREACHABLE: Final = "servers"
 _PREFIXES: Final = 1_000_000
 _REFERENCE: Final = "as on a single server without faults"
@@ -209,6 +213,8 @@ class ScriptPlayer:
         if pair.restarts and not (script.is_recorded and self._is_standalone):
             until = min(until, expiry_shifted_from(baseline, pair.faulted, min(self._tolerance, TOLERANCE)))
         if known is None and found.mismatch.lane.startswith("direct") and has_a_mirror(baseline):
+            until = found.at
+        if pair.restarts and _ORIGIN_STATUS.search(found.mismatch.place) and deletes_an_origin(baseline):
             until = found.at
         if until <= found.at:
             return None, sum(step.at < until for step in baseline.steps)

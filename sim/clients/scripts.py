@@ -162,6 +162,11 @@ def has_copies(trace: Trace) -> bool:
     return has_a_mirror(trace) or b'"sources"' in msgspec.json.encode(trace)
 
 
+def deletes_an_origin(trace: Trace) -> bool:
+    """Return whether a trace has a mirror or sources and deletes a stream, after which they cannot connect again."""
+    return has_copies(trace) and b"$JS.API.STREAM.DELETE." in msgspec.json.encode(trace)
+
+
 def has_a_mirror(trace: Trace) -> bool:
     """Return whether a trace creates a mirror, in which case either stream may respond to a direct get."""
     return b'"mirror"' in msgspec.json.encode(trace)
@@ -208,7 +213,7 @@ def safe_restart_points(trace: Trace, heard: Observations, *, is_handover: bool 
     written = [_HANDED_OVER.sub(b"", each) for each in written] if is_handover else written
     batches = [position for position, step in enumerate(written) if _IN_BATCHES.search(step)]
     lost = (n for n, step in enumerate(trace.steps) if _IN_MEMORY.search(written[n]) or _lasts_one_connection(step))
-    last = next(lost, len(written) - 1)
+    last = min(next(lost, len(written) - 1), _first_change_of_group(trace))
     waits = [] if is_handover and not any(b"idle_heartbeat" in each for each in written) else [*_waits(trace, heard)]
     # A client that reconnects repeats a refused subscription, and gets the error again.
     refusals = [arrival_of(each) for lane in heard.values() for each in lane if _REFUSED_SUB.search(str(each))]
@@ -225,6 +230,18 @@ def safe_restart_points(trace: Trace, heard: Observations, *, is_handover: bool 
         and not (batches and batches[0] < position <= batches[-1])
         and not any(since < step.at <= until for since, until in waits)
     ]
+
+
+def _first_change_of_group(trace: Trace) -> int:
+    """Return the position of the first update of a ``deliver_group``, which takes effect at the next start."""
+    groups: dict[str, Json] = {}
+    for position, step in enumerate(trace.steps):
+        config = step.json.get("config") if isinstance(step, Request) and isinstance(step.json, dict) else None
+        if isinstance(config, dict) and (subject := config.get("deliver_subject")):
+            group = config.get("deliver_group") or ""
+            if groups.setdefault(str(subject), group) != group:
+                return position
+    return len(trace.steps)
 
 
 def _lasts_one_connection(step: Step) -> bool:
