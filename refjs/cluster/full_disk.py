@@ -15,6 +15,7 @@ from refjs.jetstream.api.jetstream import JetStream
 from refjs.raft.durable_state import NO_PAST
 from refjs.replica.reclaim import Reclaimer, may_compress
 from refjs.storage.headroom import HeadroomDisk
+from refjs.stream.store import MessageStore
 from refjs.types.units import Nanos, ServerId
 
 _CHECKPOINTS: Final = 4
@@ -42,6 +43,11 @@ def can_compact_early(disk: HeadroomDisk, group: Group, size: int) -> bool:
     if bodies is None or disk.is_full:
         return False
     return size >= _CHECKPOINTS * bodies.checkpoint_size and group.entries() > 0 and _can_copy_tail(disk, group)
+
+
+def can_erase_now(disk: HeadroomDisk, group: Group, store: MessageStore) -> bool:
+    """Return whether there is room for an erasure, which also writes a checkpoint."""
+    return (not disk.is_low or _can_copy_tail(disk, group)) and group.bodies.check_room_to_erase(store)
 
 
 def _can_copy_tail(disk: HeadroomDisk, group: Group) -> bool:

@@ -11,7 +11,7 @@ from contextlib import suppress
 from typing import final
 
 from refjs.cluster import snapshot_download
-from refjs.cluster.full_disk import can_compact_early, may_compact, reclaim_space, watch_space
+from refjs.cluster.full_disk import can_compact_early, can_erase_now, may_compact, reclaim_space, watch_space
 from refjs.cluster.group import Group
 from refjs.cluster.group_bodies import GroupBodies
 from refjs.cluster.logs import META, ClusterLogs
@@ -197,7 +197,7 @@ class GroupCompaction:
             return
         store = host.replica.stream.store
         body_store.condemn(erased)
-        if not is_promised and not body_store.check_room_to_erase(store):
+        if not is_promised and not can_erase_now(self._logs.disk, group, store):
             if erased:
                 self._logs.log_about(group, Level.WARN, "a deleted message stays on the disk until space is freed")
             return
