@@ -32,7 +32,7 @@ from sim.clients.cluster_scripts import as_on_one_server, comparable_steps, port
 from sim.clients.link import SimulatedLink
 from sim.clients.recorded_responses import responses_to
 from sim.clients.requester import RunOverError
-from sim.clients.script_differences import expiry_shifted_from, first_difference, unsteady_from
+from sim.clients.script_differences import expiry_shifted_from, first_difference, stores_a_backup_from, unsteady_from
 from sim.clients.script_steps import WrongResponse, comparable, excerpt, numbers_of, wrong_response
 from sim.clients.scripts import (
     ADDED,
@@ -210,6 +210,7 @@ class ScriptPlayer:
             return None if known in (None, digest_of(actual)) else _against_recording(script, actual), count
         restarts = bool(pair.restarts) or has_restarts(baseline)
         until = unsteady_from(baseline, expected, restarts=restarts, has_exact_clocks=self._operator.has_exact_clocks)
+        until = min(until, stores_a_backup_from(baseline) + 1)
         if pair.restarts and not (script.is_recorded and self._is_standalone):
             until = min(until, expiry_shifted_from(baseline, pair.faulted, min(self._tolerance, TOLERANCE)))
         if known is None and found.mismatch.lane.startswith("direct") and has_a_mirror(baseline):
