@@ -133,7 +133,7 @@ class GroupBodies(BodyStore):
         """What takes the place of ordinary compaction while the disk is low on space."""
         self.checkpoint_size = 0
         self.room_awaited = 0
-        """The room on the disk, in bytes, for which a postponed erasure waits. A new snapshot can lower the need."""
+        """The bytes of disk space that a postponed erasure needs. They are measured again after each snapshot."""
         self.segments = Segments(disk, directory, cipher)
         self.stream_bodies = StreamBodies(self.segments)
         self.journal = SequenceJournal(disk, f"{directory.rpartition('/')[0]}/seqs")

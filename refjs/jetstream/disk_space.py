@@ -24,7 +24,7 @@ def can_erase(engine: Engine, stream: Stream) -> bool:
         return True
     if stream.config.compression is Compression.S2 and 3 * disk.room < 2 * disk.margin:
         return False
-    # A file can be older than the disk's present size, and than the stream's present configuration.
+    # The disk may have shrunk, or compression may have been turned off, since a file was written.
     return bodies is None or 3 * bodies.measure_rewrite() <= 2 * disk.room
 
 
