@@ -46,7 +46,7 @@ def can_compact_early(disk: HeadroomDisk, group: Group, size: int) -> bool:
 
 
 def can_erase_now(disk: HeadroomDisk, group: Group, store: MessageStore) -> bool:
-    """Return whether there is room for an erasure, which also writes a checkpoint."""
+    """Return whether the disk has room to carry out a secure delete, including the checkpoint that it needs."""
     return (not disk.is_low or _can_copy_tail(disk, group)) and group.bodies.check_room_to_erase(store)
 
 

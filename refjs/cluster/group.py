@@ -116,7 +116,7 @@ class Group:
         self.erased: list[StoredMessage] = []
         """Securely deleted messages whose contents have not yet been erased from the disk."""
         self.confirms_erasure = False
-        """Whether this server accepted one of those deletions itself, so that a client waits for its reply."""
+        """Whether this server, as the leader, must still reply to the delete request for a message in ``erased``."""
         self.state_health = ReplicaHealth.WHOLE
         """The health of the stored state, ignoring the log: ``WHOLE``, ``INCOMPLETE`` or ``BROKEN``."""
         self.is_damage_logged = False

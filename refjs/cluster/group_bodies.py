@@ -350,14 +350,14 @@ class GroupBodies(BodyStore):
         return self.segments.check()
 
     def condemn(self, erased: list[StoredMessage]) -> None:
-        """Mark the records of ``erased`` as stray. Every snapshot asks for their erasure until it has been done."""
+        """Mark the records of ``erased`` as stray. Snapshots record that the erasure is unfinished."""
         self._begin()
         for message in erased:
             condemn(self.stream_bodies, message)
         self.segments.usage.is_erasing = True
 
     def check_room_to_erase(self, store: MessageStore) -> bool:
-        """Return whether an erasure would leave half of the disk's remaining room, and update ``room_awaited``."""
+        """Return whether an erasure needs at most half of the free space, and update ``room_awaited``."""
         disk, self.room_awaited = self._headroom, 0
         if disk is not None and disk.is_low:
             usage = self.segments.usage
@@ -380,7 +380,7 @@ class GroupBodies(BodyStore):
             compaction.merge_small_segments(store, self.segments.usage)
 
     def resume_erasure(self, store: MessageStore) -> None:
-        """Finish the erasure that a restored snapshot asks for, unless it needs more room or another snapshot."""
+        """Finish an erasure after restoring a snapshot, unless space is short or messages must still be moved."""
         self.segments.remove_unused()
         if not find_messages_to_move(store, self.segments) and self.check_room_to_erase(store):
             self.finish_erasure(store)

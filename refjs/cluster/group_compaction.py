@@ -188,7 +188,7 @@ class GroupCompaction:
     def _erase(self, group: Group, jetstream: JetStream) -> None:
         """Erase securely deleted messages from the body store, the log and the retained compacted entries.
 
-        A replica without room for that waits, unless it is about to confirm the erasure to a client.
+        If the disk is too full, the erasure is postponed. A leader that must reply to the request never postpones it.
         """
         erased, group.erased = group.erased, []
         is_promised, group.confirms_erasure = group.confirms_erasure, False
@@ -199,7 +199,8 @@ class GroupCompaction:
         body_store.condemn(erased)
         if not is_promised and not can_erase_now(self._logs.disk, group, store):
             if erased:
-                self._logs.log_about(group, Level.WARN, "a deleted message stays on the disk until space is freed")
+                text = "the disk is too full for a secure delete, so the message stays on the disk until space is freed"
+                self._logs.log_about(group, Level.WARN, text)
             return
         snapshot_download.drop_snapshots(group)
         body_store.prepare_erasure(store)

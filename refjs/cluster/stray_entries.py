@@ -1,6 +1,7 @@
-"""Finds the stored messages that share a Raft log entry with a stray copy (docs/decisions/0034).
+"""Finds the messages that a secure delete must move before it overwrites a Raft log entry (docs/decisions/0034).
 
-A secure delete can overwrite only whole entries, so it must move these messages first.
+One entry can hold several messages, and it can only be overwritten as a whole. If it holds a deleted or refused
+message, its other messages must first be copied elsewhere.
 """
 
 from __future__ import annotations

@@ -1,9 +1,10 @@
 """Keeps servers that lost their disks from founding a stream's Raft group a second time (CLU-REC-001).
 
-A founder is one of the servers on which a stream was created. After losing its disk, it replays the whole metadata log,
-including the stream's first assignment. The group may have gained other members since then. If the founders elected a
-leader among themselves, that leader would acknowledge messages that the real group never gets. Its entries would also
-reuse the terms and indexes of the real group's entries. The founders therefore wait until their metadata is current.
+A founder is one of the servers on which a stream was created. A founder that has lost its disk replays the metadata log
+from the beginning, so it first sees the stream as it was created. The stream may have gained other replicas since then.
+If the founders elected a leader among themselves, that leader would acknowledge messages that the real group never
+gets. Its entries would also reuse the terms and indexes of the real group's entries. The founders therefore wait until
+their metadata is current.
 """
 
 from __future__ import annotations

@@ -574,7 +574,7 @@ class Segments:
             self.disk.abandon()
 
     def compress_now(self, number: int, apart: bytes) -> None:
-        """Do all steps of compressing the segment ``number``, which must not be the segment that is in progress."""
+        """Compress the segment ``number`` in one call. ``compress`` must not be working on the same segment."""
         paused, self.disk.job = self.disk.job, None
         try:
             self.disk.job = self._compression(number, apart)

@@ -75,7 +75,10 @@ _SURVIVING: Final = 3
 _OF_LEADERS: Final = (Ending.KILL_LEADER, Ending.STEP_DOWN)
 _ACCOUNT_INFO: Final = "$JS.API.INFO"
 _ORIGIN_STATUS: Final = re.compile(r"(?<!config)\.(mirror|sources\[\d+\])(\.active)?$")
-"""Matches the status of a mirror or source. After a restart, the status shows no earlier contact with the origin."""
+"""Matches the JSON path of a mirror's or source's status in stream info.
+
+If the origin has been deleted, a restart changes that status to "never connected".
+"""
 _UNREACHABLE: Final = "servers"
 _PREFIXES: Final = 1_000_000
 _REFERENCE: Final = "as on a single server without faults"

@@ -163,7 +163,7 @@ def has_copies(trace: Trace) -> bool:
 
 
 def deletes_an_origin(trace: Trace) -> bool:
-    """Return whether a trace has a mirror or sources and deletes a stream, after which they cannot connect again."""
+    """Return whether a trace has a mirror or sources, and deletes any stream, which may be their origin."""
     return has_copies(trace) and b"$JS.API.STREAM.DELETE." in msgspec.json.encode(trace)
 
 
@@ -233,7 +233,10 @@ def safe_restart_points(trace: Trace, heard: Observations, *, is_handover: bool 
 
 
 def _first_change_of_group(trace: Trace) -> int:
-    """Return the position of the first update of a ``deliver_group``, which takes effect at the next start."""
+    """Return the index of the first step that changes a consumer's ``deliver_group``, or the number of steps.
+
+    The server ignores the new group until it restarts, so a restart after that step would change the deliveries.
+    """
     groups: dict[str, Json] = {}
     for position, step in enumerate(trace.steps):
         config = step.json.get("config") if isinstance(step, Request) and isinstance(step.json, dict) else None
