@@ -361,7 +361,10 @@ class Trace:
             servers.drives[name].capacity = servers.drives[name].used + rng.choice([0, 1_000, 50_000])
         servers.run(3 * SECOND)
         steps = [self._try_publish, self.delete, self.purge, self.consume, self._restart_when_full]
-        steps += [self._try_erase] * 3 * ("erase_when_full" in features) if "compression" in features else [self.erase]
+        if "compression" not in features:
+            steps.append(self.erase)
+        elif "erase_when_full" in features:
+            steps += [self._try_erase] * 3
         for step in rng.choices(steps, k=4):
             self.diary.append(f"{step.__name__} on the full disk")
             step()
@@ -438,7 +441,8 @@ class Trace:
         if pages:
             places = self.rng.choice(pages)
             hit = self._messages_in(name, places)
-            self._hit |= hit if self.replicas == 1 else set()  # A page can share a compressed file with messages.
+            if self.replicas == 1:  # The page can be in a compressed file, whose messages are then damaged too.
+                self._hit |= hit
             hit |= self._hit | {
                 seq for seq, each in self.model.messages.items() if each.headers and seq in self._unproven
             }
