@@ -20,7 +20,7 @@ from tests.search import in_process, oracle
 from tests.search.in_process import Outcome
 from tests.search.judge import Judge
 
-_IN_PROCESS: Final = ("reference", "simulator")
+_IN_PROCESS: Final = ("reference", "simulator", "storage")
 
 
 def _judge(name: str) -> Judge:
@@ -35,7 +35,7 @@ def _search_all(names: list[str], seed: int, seconds: float, folder: Path) -> li
     """Run the judges. The oracle gets the machine to itself, because it depends on real time."""
     local = [name for name in names if name in _IN_PROCESS]
     share = seconds / (bool(local) + ("oracle" in names))
-    with ProcessPoolExecutor() as pool:
+    with ProcessPoolExecutor(len(_IN_PROCESS)) as pool:
         running: list[Future[Outcome]] = [pool.submit(_search, name, seed, share, folder) for name in local]
         outcomes = [each.result() for each in running]
     if "oracle" in names:
@@ -55,7 +55,7 @@ def main() -> int:
     args = parser.parse_args()
     if args.replay is not None:
         if not args.judge or args.judge[0] not in _IN_PROCESS:
-            parser.error("--replay needs --judge reference or --judge simulator")
+            parser.error(f"--replay needs --judge with one of: {', '.join(_IN_PROCESS)}")
         failure = in_process.decide(_judge(args.judge[0]), trace.read(args.replay), args.seed or 0).failure
         print(failure or "The trace passes.")
         return int(bool(failure))

@@ -36,7 +36,8 @@ def search(judge: Judge, seed: int, seconds: float, folder: Path) -> Outcome:
         if verdict.failure and verdict.kind not in failures:
             small, path = shrunk(judge, trace, number), folder / f"{judge.name}-{number}.json"
             path.write_text(encode(small), encoding="utf-8")
-            failures[verdict.kind] = f"{path} (--seed {number}): {decide(judge, small, number).failure}"
+            summary = decide(judge, small, number).failure.partition("\n")[0]
+            failures[verdict.kind] = f"{path} (--seed {number}): {summary}"
         if time.monotonic() >= end:
             break
     return Outcome(judge.name, number + 1, pairs, list(failures.values()))
@@ -49,7 +50,7 @@ def decide(judge: Judge, trace: Trace, seed: int) -> Verdict:
     except Exception as error:  # noqa: BLE001 (the search must save the trace and go on)
         place = traceback.extract_tb(error.__traceback__)[-1]
         kind = f"{type(error).__name__} in {place.name}"
-        return Verdict(trace, f"{kind}: {error}", kind)
+        return Verdict(trace, "\n".join([f"{kind}: {error}", *getattr(error, "__notes__", ())]), kind)
 
 
 def shrunk(judge: Judge, trace: Trace, seed: int) -> Trace:

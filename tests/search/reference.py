@@ -239,7 +239,7 @@ def _list_unmodelled_features() -> Iterator[str]:
         *(streams.get_message, streams.get_directly, streams.list_streams, streams.ask_cluster),
         *(consumers.list_consumers, consumers.answer_flow_control, consumers.unsubscribe),
     )
-    yield from (each.perform.__qualname__ + each.option for each in OPERATIONS if each.perform in operations)
+    yield from (each.feature for each in OPERATIONS if each.perform in operations)
 
 
 def decide(trace: Trace, _seed: int) -> Verdict:

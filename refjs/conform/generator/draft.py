@@ -48,6 +48,7 @@ class Option(StrEnum):
     FILE = "file storage"
     COMPRESSION = "compression"
     LARGE = "large messages"
+    LONG = "long trace"
     CLIENTS = "concurrent clients"
     BACKUP = "backup and restore"
     BOUNDARIES = "boundary values"
@@ -69,6 +70,7 @@ _ODDS: Final = {
     Option.HEADERS: 0.9,
     Option.COMPRESSION: 0.2,
     Option.LARGE: 0.08,
+    Option.LONG: 0.03,
     Option.CLIENTS: 0.15,
     Option.BACKUP: 0.08,
     Option.BOUNDARIES: 0.3,

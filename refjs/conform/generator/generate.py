@@ -13,6 +13,7 @@ from refjs.conform.traces.trace import Trace
 from refjs.types.profile import DEFAULT, Profile
 
 _LENGTHS: Final = (8, 14, 14, 22, 22, 34)
+_LONGER: Final = 3
 _DURATION_MAX: Final = 7_000
 _TIMED_DURATION_MAX: Final = 3_000
 """No operation starts after this many ms. An atomic batch would time out, and a timed trace would be slow to play."""
@@ -29,6 +30,11 @@ class Operation(NamedTuple):
     """The flag of a stream, or the priority policy, that the operation needs."""
     reads: bool = False
     """Whether the operation leaves the messages and the settings of all streams as they are."""
+
+    @property
+    def feature(self) -> str:
+        """The name with which ``generate`` can enable or disable the operation."""
+        return self.perform.__qualname__ + self.option
 
 
 OPERATIONS: Final = (
@@ -101,7 +107,7 @@ def generate(seed: int, number: int, fixed: Mapping[str, bool] | None = None, pr
     """
     draft = Draft(seed, number, profile, fixed or {})
     operations = _enabled_operations(draft)
-    count = draft.pick(*_LENGTHS)
+    count = draft.pick(*_LENGTHS) * (_LONGER if draft.has(Option.LONG) else 1)
     kills = [draft.has(Option.KILL), *[draft.has(Option.SECOND_KILL)] * draft.has(Option.SECOND_RESTART)]
     restarts = sorted(draft.chance.sample(range(2, count), len(kills))) if draft.has(Option.RESTARTS) else []
     _begin(draft)
@@ -130,11 +136,7 @@ def _enabled_operations(draft: Draft) -> list[Operation]:
         possible = [each for each in OPERATIONS if draft.has(each.option)]
     else:
         possible = [each for each in OPERATIONS if each.option in _WITHOUT_JETSTREAM]
-    enabled = [
-        each
-        for each in possible
-        if values.enables(draft, each.perform.__qualname__ + each.option, each.setting, each.odds)
-    ]
+    enabled = [each for each in possible if values.enables(draft, each.feature, each.setting, each.odds)]
     draft.settings = [each.setting for each in enabled if each.setting]
     return enabled
 

@@ -131,6 +131,11 @@ def size(draft: Draft) -> int:
     return used + draft.pick(-1, 0, 1) if used and draft.happens(0.3) else draft.pick(60, 100, 160, 250, 400, 1000)
 
 
+def _roominess(draft: Draft) -> int:
+    """Return the factor for a limit. A long trace can fill a stream that holds many messages."""
+    return 10 if draft.has(Option.LONG) and draft.has("high limits", 0.7) else 1
+
+
 def duration(draft: Draft) -> int:
     """Return a duration that ends within the trace if the trace depends on time, and otherwise long after it."""
     return draft.pick(*_SHORT_MS) * MILLISECOND if draft.is_timed and draft.happens(0.85) else draft.pick(1, 2) * HOUR
@@ -138,7 +143,7 @@ def duration(draft: Draft) -> int:
 
 def moment(draft: Draft) -> str:
     """Return the time between two earlier steps, the timestamp of a stored message, or a distant time."""
-    read = lanes_of(draft.noted("read messages"))
+    read = lanes_of(draft.noted(f"read messages {draft.stream_name}"))
     if read and draft.happens(0.4):
         return f"{{time {draft.pick(*read)}}}"
     if draft.steps and draft.happens(0.75):
@@ -181,8 +186,9 @@ _MEANINGS: Final[Mapping[str, Callable[[Draft], Json]]] = {
         ("filter", "filter_subject", "subject", "subjects_filter", "next_by_subj", "last_by_subj"), pattern
     ),
     **dict.fromkeys(("filter_subjects", "multi_last"), patterns),
-    "max_bytes": size,
-    "max_msgs_per_subject": _one_of(1, 1, 2, 2, 3),
+    "max_msgs": lambda draft: count(draft) * _roominess(draft),
+    "max_bytes": lambda draft: size(draft) * _roominess(draft),
+    "max_msgs_per_subject": lambda draft: draft.pick(1, 1, 2, 2, 3) * _roominess(draft),
     "max_msg_size": _one_of(4, 30, 90),
     "first_seq": _one_of(1, 2, 10, 1000),
     "offset": _one_of(0, 1, 2, 9, -1),

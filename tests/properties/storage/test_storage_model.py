@@ -1,20 +1,29 @@
-"""Fixed seeds of the model-based test of storage, and proof that it finds the faults of version 0.3.0."""
+"""Fixed traces of the model-based test of storage, and proof that it finds the faults of version 0.3.0."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
+from pathlib import Path
 from typing import Final
+from zipfile import ZipFile
 
+import msgspec
 import pytest
 
 from refjs.cluster.waiting_founders import WaitingFounders
+from refjs.conform.generator.draft import Option
+from refjs.conform.generator.generate import OPERATIONS, random_trace
+from refjs.conform.generator.publishes import publish, publish_burst
+from refjs.conform.generator.streams import delete_message
 from refjs.replica.stream_bodies import StreamBodies
 from refjs.storage.body_store import BodyStore
 from refjs.stream import message_index, paging
 from refjs.stream.message_index import MessageIndex
 from refjs.stream.store import MessageStore
 from refjs.types.message import StoredMessage
-from tests.properties.storage.model.trace import OPTIONS, STEPS, play
+from tests.properties.storage.model.play import play
+from tests.properties.storage.model.schedule import Case, draw_schedule
+from tests.search.storage import FIXED
 
 pytestmark = pytest.mark.long  # The traces patch the core's constants, which a compiled core does not allow.
 
@@ -41,22 +50,32 @@ FOUND: Final = (
     831_055,  # A damaged log ended in a term's empty entry, so its replica discarded the only copies of two messages.
     850_280,  # The copies of a batch lay between a publish and the damaged entry that proved its outcome.
     901_914,  # An index page shared its compressed file with the only durable record of a moved message.
+    912_072,  # A full follower used up its reserve by erasing stray records after it had fetched a snapshot.
     912_132,  # The entry that configured a stream was damaged, and a replay then ignored a gap in the sequences.
     930_970,  # An empty message shared a compressed file with one damaged index page, and then lost its own page.
 )
-FOUND_WITH_SCALING: Final = (
-    912_072,  # A full follower used up its reserve by erasing stray records after it had fetched a snapshot.
-)
-_FEATURES: Final = dict.fromkeys(FOUND, frozenset({*STEPS, *OPTIONS}))
-"""The features that existed when each seed was found. Later ones would change its trace."""
-_FEATURES.update(dict.fromkeys(FOUND_WITH_SCALING, frozenset({*STEPS, *OPTIONS, "scaled"})))
+"""The failures that a search has found. ``_RECORDED`` holds the steps and the schedule of each one."""
+_RECORDED: Final = Path(__file__).with_name("recorded_cases.zip")
+_BURSTS_AND_DELETES: Final = {
+    **{each.feature: each.perform in (publish, publish_burst, delete_message) for each in OPERATIONS},
+    **dict.fromkeys((Option.HEADERS, "full stream"), False),
+}
 
 
 @pytest.mark.req("STR-SEQ-004", "STR-MDEL-001", "CLU-REC-001", "CLU-REC-010")
-@pytest.mark.parametrize("seed", [*range(12), *_FEATURES])
+@pytest.mark.parametrize("seed", range(12))
 def test_a_random_trace_leaves_exactly_the_messages_of_the_model(seed: int) -> None:
     """No trace loses a message, keeps an erased one, or leaks disk space or memory."""
-    play(seed, only=_FEATURES.get(seed, frozenset()))
+    trace = random_trace(0, seed, FIXED)
+    play(trace, draw_schedule(trace, seed))
+
+
+@pytest.mark.parametrize("number", FOUND)
+def test_a_trace_that_once_failed_leaves_exactly_the_messages_of_the_model(number: int) -> None:
+    """The recorded steps do not change with the generator."""
+    with ZipFile(_RECORDED) as archive:
+        case = msgspec.json.decode(archive.read(f"{number}.json"), type=Case)
+    play(case.trace, case.schedule)
 
 
 def forget_bounds_after_empty_messages(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -98,9 +117,9 @@ def found_group_again(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.mark.parametrize(
     ("revert", "features", "symptom"),
     [
-        (forget_bounds_after_empty_messages, "burst empty erase", "lost or changed"),
-        (keep_index_copies_together, "burst erase damage", "were damaged"),
-        (found_group_again, "burst scaled wipe", "replicas differ|lost or changed|never be truncated"),
+        (forget_bounds_after_empty_messages, "pipeline", "lost or changed"),
+        (keep_index_copies_together, "pipeline damage", "were damaged"),
+        (found_group_again, "scaled wipe", "replicas differ|lost or changed|never be truncated"),
     ],
     ids=["empty message", "index copies", "sole founder"],
 )
@@ -111,7 +130,8 @@ def test_the_search_finds_a_reverted_fix(
 
     def search() -> None:
         for seed in range(300):
-            play(seed, only=frozenset(features.split()))
+            trace = random_trace(0, seed, {**FIXED, **_BURSTS_AND_DELETES})
+            play(trace, draw_schedule(trace, seed, features.split()))
 
     revert(monkeypatch)
     with pytest.raises(AssertionError, match=symptom):

@@ -1,4 +1,5 @@
-"""A model-based test of storage: random traces run on real cores with simulated disks, and a dictionary is the judge.
+"""A model-based test of storage: traces run on real cores with simulated disks, and a dictionary is the judge.
 
-``python -m tests.properties.storage.model --minutes 30`` searches with new seeds, and ``--seed N`` replays one trace.
+The requests come from the shared generator. A ``Schedule`` adds the servers and the faults. ``python -m tests.search
+--judge storage --minutes 30`` searches with new seeds.
 """

@@ -6,7 +6,6 @@ from contextlib import suppress
 from typing import Final, NamedTuple
 
 from refjs.cluster.group_bodies import GroupBodies, is_index
-from refjs.cluster.logs import META
 from refjs.jetstream.streams.stream_host import StreamHost
 from refjs.raft.encoding import decode_snapshot
 from refjs.replica.stream_bodies import StreamBodies
@@ -19,7 +18,6 @@ from refjs.stream import store as message_store
 from refjs.stream.store import MessageStore
 from refjs.types.profile import DEFAULT
 from refjs.types.units import SECOND
-from refjs.wire import headers
 from sim.checkers.online.leaks import check_leaks
 from sim.checkers.online.plain_files import read_plain
 from sim.histories.history import History
@@ -45,28 +43,24 @@ class Place(NamedTuple):
         return self.file == other.file and self.at < other.end and other.at < self.end
 
 
-def body_of(message: Message) -> bytes:
-    """Return the headers and the payload of a message as the server stores them."""
-    return (headers.build(b"", list(message.headers)) if message.headers else b"") + message.payload
-
-
-def held_by(host: StreamHost) -> dict[int, tuple[bytes, bytes | None]]:
-    """Return the subject and the body of each message of a replica. The body of an unreadable message is None."""
-    messages = host.replica.stream.store.messages()
-    return {each.seq: (each.subject, None if each.find_loss() else each.body) for each in messages}
+def held_by(host: StreamHost) -> dict[int, Message | None]:
+    """Return the messages of a replica. An unreadable message is None."""
+    return {
+        each.seq: None if each.find_loss() else Message(each.subject, each.headers(), each.payload())
+        for each in host.replica.stream.store.messages()
+    }
 
 
 def matches(host: StreamHost, model: Contents) -> bool:
     """Return whether a replica holds exactly the messages of the model."""
-    expected = {seq: (each.subject, body_of(each)) for seq, each in model.messages.items()}
-    return held_by(host) == expected and host.replica.stream.store.last_seq == model.last_seq
+    return held_by(host) == model.messages and host.replica.stream.store.last_seq == model.last_seq
 
 
 def check_contents(servers: Servers, model: Contents) -> None:
     """Assert that every running replica holds exactly the messages of the model."""
     for name, host in servers.hosts().items():
         held = held_by(host)
-        wrong = [seq for seq, each in model.messages.items() if held.get(seq) != (each.subject, body_of(each))]
+        wrong = [seq for seq, each in model.messages.items() if held.get(seq) != each]
         assert not wrong, f"{name} has lost or changed the messages {wrong}"
         assert not held.keys() - model.messages.keys(), f"{name} has removed messages: {held.keys() - model.messages}"
         assert host.replica.stream.store.last_seq == model.last_seq, f"{name} has another last sequence"
@@ -85,8 +79,7 @@ def check_erased(servers: Servers, names: list[str], tokens: set[bytes]) -> None
 
 def check_idle(servers: Servers) -> None:
     """Give the background work time to finish, and assert that no server writes after that."""
-    if servers.is_cluster:  # A restarted server can need six seconds to get its last metadata entry.
-        servers.run_until(lambda: len({each.raft.state.applied for each in servers.groups(META).values()}) == 1)
+    servers.await_metadata()
     servers.run(5 * SECOND)
     before = {name: drive.written for name, drive in servers.drives.items()}
     servers.run(2 * SECOND)

@@ -7,6 +7,7 @@ from typing import Any, Final, cast
 
 from refjs.broker.broker import Broker
 from refjs.cluster.events import NodeEffect, NodeEvent, PeerFound, PeerLost
+from refjs.cluster.logs import META
 from refjs.cluster.node import Node
 from refjs.cluster.replica_health import ReplicaHealth
 from refjs.engine.events import SyncDisk
@@ -110,6 +111,15 @@ class Servers(ClusterNet):
         return (
             bool(self.leader()) and is_current and all(each.health is ReplicaHealth.WHOLE for each in groups.values())
         )
+
+    def await_metadata(self) -> None:
+        """Let time pass until there is a meta leader, and every running server has applied its log."""
+        if self.is_cluster:  # A restarted server can need six seconds to get its last metadata entry.
+            self.run_until(
+                lambda: (
+                    bool(self.leader()) and len({each.raft.state.applied for each in self.groups(META).values()}) == 1
+                )
+            )
 
     def settle(self) -> None:
         """Let time pass until ``is_settled``."""
