@@ -15,7 +15,7 @@ from refjs.jetstream.api.account_streams import AccountStreams
 from refjs.jetstream.api.metadata_log import MetadataLog
 from refjs.jetstream.backups.restore import OnDone, RestoreTarget
 from refjs.jetstream.streams.stream_host import StreamHost
-from refjs.replica.entries import RestorePart
+from refjs.replica.entries import GroupEntry, RestorePart
 from refjs.replica.metadata_entries import AssignStream
 from refjs.stream.store import MessageStore
 from refjs.types.config import StreamConfig
@@ -70,9 +70,10 @@ class LocalRestore(RestoreTarget):
             refused = table.STREAM_SUBJECT_OVERLAP
         return None if refused is None else not_added(refused)
 
-    def finish(self, last: RestorePart, reported: Callable[[ApiError | None], None]) -> None:
+    def finish(self, last: list[GroupEntry], reported: Callable[[ApiError | None], None]) -> None:
         host = self._make_host()
-        host.restore_part(last)
+        for entry in last:
+            host.restore_part(entry)
         self._streams.restored[host.assignment.group] = host
         self._meta.propose(host.assignment, reported)
 

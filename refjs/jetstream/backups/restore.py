@@ -21,7 +21,9 @@ from refjs.jetstream.account_quota import AccountQuota
 from refjs.jetstream.backups.backup_content import BackupReader
 from refjs.jetstream.consumers.advisories import Advisories
 from refjs.jetstream.disk_space import has_disk_space
-from refjs.replica.entries import RestorePart
+from refjs.replica.entries import GroupEntry, RestorePart
+from refjs.stream.entries import TrimPerSubject
+from refjs.stream.sequence_limits import LAST_COPIED
 from refjs.stream.store import MessageStore
 from refjs.types.config import StorageKind, StreamConfig
 from refjs.types.log_line import Level
@@ -67,8 +69,8 @@ class RestoreTarget(ABC):
         """
 
     @abstractmethod
-    def finish(self, last: RestorePart, on_done: Callable[[ApiError | None], None]) -> None:
-        """Store the last part of the backup and create the stream, and then call ``on_done`` with None or an error."""
+    def finish(self, last: list[GroupEntry], on_done: Callable[[ApiError | None], None]) -> None:
+        """Store the last entries and create the stream, and then call ``on_done`` with None or an error."""
 
     @abstractmethod
     def drop(self, dropped: OnDone) -> None:
@@ -198,8 +200,14 @@ class Restore:
         if refused is not None:
             self._restore_target.drop(lambda: self._answer(reply, refused))
             return
-        last = self._backup.last_part(self._restore_target.store(), self._engine.now)
-        self._restore_target.finish(last, lambda error: self._answer(reply, error))
+        store, limit = self._restore_target.store(), self._config.max_msgs_per_subject
+        last = self._backup.last_part(store, self._engine.now)
+        entries: list[GroupEntry] = [last]
+        # Adopting the configuration enforces the other limits. This one is enforced only if it changes.
+        if limit > 0 and _exceeds_subject_limit(store, last, limit):
+            first = store.first_seq if len(store) else last.messages[0].seq
+            entries.append(TrimPerSubject(first, LAST_COPIED + 1, limit, last.timestamp))
+        self._restore_target.finish(entries, lambda error: self._answer(reply, error))
 
     def _answer(self, reply: Subject, refused: ApiError | None) -> None:
         self._report_end(done=refused is None)
@@ -223,3 +231,13 @@ class Restore:
         else:
             self._engine.log(Level.WARN, f"Restore failed for {size} for stream {self._label} in {took}")
         self._advisories.restore_complete(self._started, self._received, self._client)
+
+
+def _exceeds_subject_limit(store: MessageStore, last: RestorePart, limit: int) -> bool:
+    """Return whether a subject has more than ``limit`` messages once ``last`` has been added to ``store``."""
+    chains, added = store.subjects.values, dict[Subject, int]()
+    for message in last.messages:
+        added[message.subject] = added.get(message.subject, 0) + 1
+    return any(chain.count > limit for chain in chains.values()) or any(
+        count + (chains[subject].count if subject in chains else 0) > limit for subject, count in added.items()
+    )

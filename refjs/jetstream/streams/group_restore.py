@@ -24,7 +24,7 @@ from refjs.errors.table import ApiError
 from refjs.jetstream.account_quota import AccountQuota
 from refjs.jetstream.backups.restore import OnDone, Restore, RestoreTarget
 from refjs.jetstream.streams.sources import SourcingGroup
-from refjs.replica.entries import Adopt, RestorePart
+from refjs.replica.entries import Adopt, GroupEntry, RestorePart
 from refjs.replica.metadata_entries import AssignStream, Upload
 from refjs.stream.store import MessageStore
 from refjs.types.log_line import Level
@@ -110,13 +110,14 @@ class GroupRestore(RestoreTarget):
     def why_not(self, fault: str) -> ApiError | None:
         return table.STREAM_RESTORE.filled(fault) if fault else None
 
-    def finish(self, last: RestorePart, reported: Callable[[ApiError | None], None]) -> None:
+    def finish(self, last: list[GroupEntry], reported: Callable[[ApiError | None], None]) -> None:
         def announce(_outcome: object) -> None:
             reported(None)
             for name in self._group.replica.consumers:
                 self._group.advisories.consumer_action(name, "create")
 
-        self._group.propose(last)
+        for entry in last:
+            self._group.propose(entry)
         known = self._group.assignment
         self._group.propose(Adopt(known.config, known.revision, self._group.timestamp()), announce)
 

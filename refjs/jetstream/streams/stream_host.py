@@ -166,8 +166,8 @@ class StreamHost(SweptStream):
             if self.restoring is None:
                 self._start_serving()
 
-    def restore_part(self, part: RestorePart) -> None:
-        """Append and apply one part of a backup, before the stream starts serving clients (STR-RST-003)."""
+    def restore_part(self, part: GroupEntry) -> None:
+        """Append and apply one entry of a restore, before the stream starts serving clients (STR-RST-003)."""
         self.log.propose(part)
         self.drain()
 

@@ -96,6 +96,16 @@ def test_a_consumer_comes_along_whatever_replicas_it_had(
     assert client.api("CONSUMER.INFO.T.C")["num_pending"] == 1
 
 
+@pytest.mark.req("STR-RST-003")
+def test_a_restore_with_a_lower_limit_per_subject_trims_every_replica(net: ClusterNet, client: Client) -> None:
+    """The backup takes several log entries, so the excess is spread over them."""
+    backup = large_backup(net, client)
+    subjects = client.api("STREAM.INFO.S")["state"]["num_subjects"]
+    assert upload(client, invite(client, max_msgs_per_subject=1), backup)["state"]["messages"] == subjects < 48
+    net.run(SECOND)
+    net.check()
+
+
 @pytest.mark.req("STR-RST-004", "STR-RST-003")
 @pytest.mark.parametrize("replicas", [1, 3])
 def test_a_backup_is_restored_from_any_server(net: ClusterNet, client: Client, replicas: int) -> None:

@@ -198,6 +198,26 @@ def test_a_large_restore_that_comes_to_nothing_leaves_nothing(end: str) -> None:
     ]
 
 
+@pytest.mark.req("STR-RST-003")
+def test_a_restore_with_a_lower_limit_per_subject_keeps_the_newest_messages() -> None:
+    """The response already shows the result, and a restart does not bring the other messages back."""
+    server = VirtualServer(disk=MemoryDisk())
+    client = connect(server)
+    config = {"name": "S", "subjects": ["s.*"]}
+    ask(client, "STREAM.CREATE.S", config)
+    client.send(b"".join(wire.pub(each, b"x") for each in (b"s.b", b"s.a", b"s.b", b"s.b")) + wire.sub(b"to", b"2"))
+    client.send(wire.pub(b"$JS.API.STREAM.SNAPSHOT.S", b'{"deliver_subject":"to"}'))
+    chunks = [message.payload for message in received(client) if message.payload]
+    ask(client, "STREAM.DELETE.S", {})
+    restored = {"config": {**config, "max_msgs_per_subject": 1}, "state": {}}
+    target = str(ask(client, "STREAM.RESTORE.S", restored)["deliver_subject"]).encode()
+    client.send(b"".join(wire.pub(target, chunk, b"answer") for chunk in [*chunks, b""]))
+    assert json.loads(received(client)[-1].payload)["state"]["messages"] == 2
+    server.restart()
+    state = ask(connect(server), "STREAM.INFO.S", {"deleted_details": True})["state"]
+    assert (state["first_seq"], state["deleted"], state["last_seq"]) == (2, [3], 4)
+
+
 @pytest.mark.req("STR-TTL-003", "STR-RST-003")
 @pytest.mark.parametrize("honoured", [True, False])
 def test_a_time_to_live_means_nothing_where_the_stream_allows_none(honoured: bool) -> None:  # noqa: FBT001 - a parameter of the test
