@@ -256,7 +256,9 @@ class ApiService:
             self._pass_on(message, decider, find)
 
     def _name_decider(self, endpoint: _Endpoint, message: Message, find: Callable[[], str]) -> Decider:
-        if self._is_standalone or not self._enabled or endpoint.words[-1] in _READING:
+        # Error 10039 describes only this server. Any other refusal must keep the others from serving the request.
+        is_disabled = not self._enabled and self._checks_account(endpoint)
+        if self._is_standalone or is_disabled or endpoint.words[-1] in _READING:
             return ANY_LEADER
         decider = Decider(find())
         if decider.server:
