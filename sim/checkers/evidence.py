@@ -340,6 +340,8 @@ def collect(history: History, bounds: Bounds | None = None, *, without_deleted: 
             evidence.requests.append(request)
         else:
             _note(evidence, record)
+    if without_deleted:
+        _forget_late_reports(evidence)
     return evidence
 
 
@@ -398,6 +400,14 @@ def _forget_late_deliveries(evidence: Evidence, created: Request) -> None:
         evidence.delivered = [
             each for each in evidence.delivered if each.at >= since or not _is_of(each.consumer, name)
         ]
+
+
+def _forget_late_reports(evidence: Evidence) -> None:
+    """Drop the stream info that was requested before a deletion was confirmed, and that arrived after it."""
+    deleted = {each.record.target: each.completed for each in evidence.asked(*DELETIONS) if each.outcome is Outcome.OK}
+    evidence.others[StreamInfoSeen.__name__] = [
+        each for each in evidence.of(StreamInfoSeen) if each.since >= deleted.get(each.stream, 0)
+    ]
 
 
 def _is_of(consumer: str, gone: str) -> bool:
