@@ -90,15 +90,6 @@ def unsteady_from(trace: Trace, expected: Observations, *, restarts: bool, has_e
     return min((each.at - late for each in differences if each is not None), default=ANY_TIME)
 
 
-def stores_a_backup_from(trace: Trace) -> int:
-    """Return the time at which a backup is delivered to a stream, or ``ANY_TIME``.
-
-    A backup is compressed and contains timestamps and the number of replicas, so its size varies.
-    """
-    backups = (each for each in trace.steps if isinstance(each, Request) and ".STREAM.SNAPSHOT." in each.subject)
-    return next((each.at for each in backups if b'"deliver_subject":"%.' in msgspec.json.encode(each.json)), ANY_TIME)
-
-
 def expiry_shifted_from(baseline: Trace, faulted: Trace, tolerance: int) -> int:
     """Return the time from which the faults may change responses by restarting the timer that expires messages.
 

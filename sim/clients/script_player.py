@@ -9,7 +9,6 @@ against nats-server. Recorded responses exist for the generated test cases and t
 from __future__ import annotations
 
 import json
-import re
 from collections.abc import Sequence
 from hashlib import sha256
 from typing import Final, NamedTuple, final
@@ -32,15 +31,14 @@ from sim.clients.cluster_scripts import as_on_one_server, comparable_steps, port
 from sim.clients.link import SimulatedLink
 from sim.clients.recorded_responses import responses_to
 from sim.clients.requester import RunOverError
-from sim.clients.script_differences import expiry_shifted_from, first_difference, stores_a_backup_from, unsteady_from
+from sim.clients.script_differences import expiry_shifted_from, first_difference, unsteady_from
+from sim.clients.script_excuses import is_excused
 from sim.clients.script_steps import WrongResponse, comparable, excerpt, numbers_of, wrong_response
 from sim.clients.scripts import (
     ADDED,
     STEP_DOWN,
     Script,
     configured,
-    deletes_an_origin,
-    has_a_mirror,
     has_consumers,
     has_copies,
     has_short_waits,
@@ -74,11 +72,6 @@ _SURVIVING: Final = 3
 """The minimum number of replicas that a stream needs to survive the loss of one replica."""
 _OF_LEADERS: Final = (Ending.KILL_LEADER, Ending.STEP_DOWN)
 _ACCOUNT_INFO: Final = "$JS.API.INFO"
-_ORIGIN_STATUS: Final = re.compile(r"(?<!config)\.(mirror|sources\[\d+\])(\.active)?$")
-"""Matches the JSON path of a mirror's or source's status in stream info.
-
-If the origin has been deleted, a restart changes that status to "never connected".
-"""
 _UNREACHABLE: Final = "servers"
 _PREFIXES: Final = 1_000_000
 _REFERENCE: Final = "as on a single server without faults"
@@ -213,13 +206,10 @@ class ScriptPlayer:
             return None if known in (None, digest_of(actual)) else _against_recording(script, actual), count
         restarts = bool(pair.restarts) or has_restarts(baseline)
         until = unsteady_from(baseline, expected, restarts=restarts, has_exact_clocks=self._operator.has_exact_clocks)
-        until = min(until, stores_a_backup_from(baseline) + 1)
         if pair.restarts and not (script.is_recorded and self._is_standalone):
             until = min(until, expiry_shifted_from(baseline, pair.faulted, min(self._tolerance, TOLERANCE)))
-        if known is None and found.mismatch.lane.startswith("direct") and has_a_mirror(baseline):
-            until = found.at
-        if pair.restarts and _ORIGIN_STATUS.search(found.mismatch.place) and deletes_an_origin(baseline):
-            until = found.at
+        if is_excused(pair.faulted, found, is_recorded=known is not None):
+            until = min(until, found.at)
         if until <= found.at:
             return None, sum(step.at < until for step in baseline.steps)
         return wrong_response(script.trace, found.mismatch, actual, _REFERENCE), count

@@ -57,6 +57,7 @@ _TIMER: Final = re.compile(
 _SHORT_WAIT: Final = re.compile(rb'"(ack_wait|backoff|idle_heartbeat|priority_timeout|expires)":\[?\d{1,9}\D|-NAK ')
 _HEARTBEAT: Final = "100 Idle Heartbeat"
 _CONSUMING: Final = re.compile(rb'CONSUMER\.|"mirror"|"sources"')
+_COPYING: Final = re.compile(rb'"mirror"|"sources"')
 CONFIGURING: Final = ("$JS.API.STREAM.CREATE.", "$JS.API.STREAM.UPDATE.")
 _RESTORE: Final = "$JS.API.STREAM.RESTORE."
 _CREATE: Final = re.compile(r"\$JS\.API\.STREAM\.CREATE\.([^.*> ]+)")
@@ -159,17 +160,7 @@ def has_consumers(trace: Trace) -> bool:
 
 def has_copies(trace: Trace) -> bool:
     """Return whether a trace creates a mirror or a stream with sources."""
-    return has_a_mirror(trace) or b'"sources"' in msgspec.json.encode(trace)
-
-
-def deletes_an_origin(trace: Trace) -> bool:
-    """Return whether a trace has a mirror or sources, and deletes any stream, which may be their origin."""
-    return has_copies(trace) and b"$JS.API.STREAM.DELETE." in msgspec.json.encode(trace)
-
-
-def has_a_mirror(trace: Trace) -> bool:
-    """Return whether a trace creates a mirror, in which case either stream may respond to a direct get."""
-    return b'"mirror"' in msgspec.json.encode(trace)
+    return _COPYING.search(msgspec.json.encode(trace)) is not None
 
 
 def has_short_waits(trace: Trace) -> bool:

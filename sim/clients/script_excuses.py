@@ -1,0 +1,61 @@
+"""Lists the situations in which a correct server may respond to a script differently from the reference server.
+
+The entries have the form of the oracle's known bugs. Only the steps up to a difference can excuse it.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+from refjs.conform.hunting.known_bugs import KnownBug, line_of
+from refjs.conform.hunting.symptoms import symptom_of
+from refjs.conform.traces.run import Finding
+from refjs.conform.traces.trace import Trace
+from sim.clients.script_differences import Difference
+
+_FAULT: Final = r"^(kill|restart) .*client:simulator|^STREAM.LEADER.STEPDOWN .*lane:step down"
+_COPY: Final = "mirror:|sources:"
+_STATUS: Final = r"(?<!config)\.(mirror|sources)"
+
+EXCUSES: Final = (
+    KnownBug(
+        "backup-into-stream",
+        "A backup is compressed and contains timestamps and the number of replicas, so its size varies.",
+        [[r"^STREAM.SNAPSHOT .*deliver_subject:%\."]],
+        ".",
+    ),
+    KnownBug(
+        "origin-deleted",
+        "If the origin of a mirror or source has been deleted, a restart changes its status to never connected.",
+        [[_COPY, "^STREAM.DELETE", _FAULT]],
+        _STATUS + r"(\.active)? ",
+    ),
+    KnownBug(
+        "origin-recreated",
+        "A restart connects a mirror or source to a recreated origin at once, and not after missing heartbeats.",
+        [[_COPY, "^STREAM.DELETE .*%[ST]", "^STREAM.(CREATE|RESTORE) .*%[ST]", _FAULT]],
+        r"^STREAM.INFO",
+    ),
+    KnownBug(
+        "copy-held-up",
+        "A mirror or source that cannot store a message learns its lag at each retry, and a restart retries at once.",
+        [[f"^(?=.*({_COPY}))(?=.*max_msg_size:)", _FAULT]],
+        _STATUS + r"\.lag ",
+    ),
+    KnownBug(
+        "erased-message-id",
+        "After a restart, an error cannot quote the ID of a securely deleted message.",
+        [["Nats-Msg-Id", "^STREAM.MSG.DELETE (?!.*no_erase:true)", _FAULT, "Nats-Expected-Last-Msg-Id"]],
+        r"^publish \S*\.description ",
+    ),
+)
+_OF_UNRECORDED: Final = KnownBug(
+    "direct-get-from-mirror", "Either a stream or its mirror may answer a direct get.", [["mirror:"]], "^DIRECT.GET"
+)
+
+
+def is_excused(faulted: Trace, found: Difference, *, is_recorded: bool) -> bool:
+    """Return whether a correct server may show a difference. ``faulted`` is the script with the simulator's faults."""
+    symptom = " ".join(symptom_of(Finding(faulted, found.mismatch, {}, {})))
+    lines = [line_of(step) for step in faulted.steps if step.at <= found.at]
+    return any(each.matches(lines, symptom) for each in (*EXCUSES, *[_OF_UNRECORDED] * (not is_recorded)))
