@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Final
 
 from refjs.conform.generator import values
@@ -14,6 +14,7 @@ from refjs.subject.grammar import matches
 _PAYLOADS: Final = ("", "x", "x", "hello", "a longer message, of 36 characters..")
 _SIZES: Final = (600, 5_000, 20_000, 70_000)
 _PAST: Final = "@at 2020-01-01T00:00:00Z"
+_DISTANT: Final = ("@at 2100-01-01T00:00:00Z", "@every 1h", "0 0 0 29 2 *")
 _FIRED_MS: Final = 700
 """The time within which a server publishes a scheduled message that is already due."""
 _ODD_VALUES: Final = ("", " ", "x", "0", "-1", "+1", "1.5", " 1", "18446744073709551616")
@@ -56,7 +57,9 @@ HEADERS: Final[Mapping[str, Callable[[Draft, str], str]]] = {
 }
 """The headers of a publish, each with a function that draws its value for a subject."""
 SCHEDULE_HEADERS: Final[Mapping[str, Callable[[Draft, str], str]]] = {
-    "Nats-Schedule-Source": lambda draft, _: values.stored_subject(draft),
+    "Nats-Schedule-Source": lambda draft, _: draft.pick(values.stored_subject, values.stored_subject, values.pattern)(
+        draft
+    ),
     "Nats-Schedule-TTL": lambda draft, _: _ttl(draft),
     "Nats-Schedule-Rollup": _one_of("sub", "sub", "all"),
     "Nats-Schedule-Time-Zone": _one_of("UTC", "Nowhere"),
@@ -67,7 +70,13 @@ _ALLOWED_BY: Final = {
     "Nats-Incr": ("allow_msg_counter", 0.9),
 }
 """The headers that a stream must allow, with the probability that a publish then has them."""
-_ENABLED: Final = {"Nats-Msg-Id": 0.3, "Nats-Expected-Last-Subject-Sequence": 0.2, "Nats-Required-Api-Level": 0.05}
+_OF_COUNTERS: Final = ("Nats-Stream-Source", "Nats-Counter-Sources")
+_ENABLED: Final = {
+    "Nats-Msg-Id": 0.3,
+    "Nats-Expected-Last-Subject-Sequence": 0.2,
+    "Nats-Required-Api-Level": 0.05,
+    **dict.fromkeys(SCHEDULE_HEADERS, 0.35),
+}
 """The probability that a trace uses a header, if it is not the usual one."""
 
 
@@ -76,9 +85,9 @@ def _draw_headers(draft: Draft, subject: str, table: Mapping[str, Callable[[Draf
     for name, draw in table.items() if draft.has(Option.HEADERS) else ():
         setting, odds = _ALLOWED_BY.get(name, ("", 0.0))
         if not draft.config.get(setting):
-            odds = (0.05 if setting else 0.8 if draft.has(f"frequent {name}", 0.3) else 0.3) * values.enables(
-                draft, name, name, _ENABLED.get(name, 0.12)
-            )
+            odds = 0.05 if setting else 0.8 if draft.has(f"frequent {name}", 0.3) else 0.3
+            usual = 0.4 if name in _OF_COUNTERS and "Nats-Incr" in headers else 0.12
+            odds *= values.enables(draft, name, name, _ENABLED.get(name, usual))
         if odds and draft.happens(odds):
             spelling = draft.pick(name.lower(), f"X-{name}", f"{name}-X") if draft.is_odd() else name
             headers[spelling] = draft.pick(*_ODD_VALUES) if draft.is_odd(0.15) else draw(draft, subject)
@@ -90,9 +99,11 @@ def _draw_headers(draft: Draft, subject: str, table: Mapping[str, Callable[[Draf
 
 def _send(draft: Draft, lane: str, extra: Mapping[str, str], copies: int = 1, subject: str = "") -> dict[str, str]:
     """Publish to the current stream with random headers besides ``extra``, and return all headers."""
-    if "Nats-Batch-Id" in extra and draft.config.get("allow_msg_schedules") and draft.happens(0.3):
-        extra = {**extra, "Nats-Schedule": "@every 1h", "Nats-Schedule-Target": values.literal(draft)}
     subject = subject or values.literal(draft)
+    is_batched = "Nats-Batch-Id" in extra or lane.endswith("$FI")
+    odds = 0.4 if draft.config.get("allow_msg_schedules") else 0.15 * draft.has("schedules in batches", 0.1)
+    if is_batched and draft.profile.api_level > 1 and draft.happens(odds):
+        extra = {**extra, **_schedule_headers(draft, subject, _DISTANT)}
     headers = {**_draw_headers(draft, subject, HEADERS), **extra}
     text, repeat = "" if "Nats-Incr" in headers and draft.happens(0.95) else draft.pick(*_PAYLOADS), 1
     text = "x" if draft.has("equal messages", 0.2) and "Nats-Incr" not in headers else text
@@ -129,7 +140,9 @@ def publish_fast_batch(draft: Draft) -> None:
     """Publish some messages of a fast batch, whose reply subjects control it (STR-FST-001)."""
     flow, gaps = 1 if draft.has("small flow") else 10, "ok" if draft.has("gaps allowed") else "fail"
     for name, sequence, is_last in _continue_batch(draft, "fast batch") if draft.profile.fast_batches else ():
-        operation = draft.pick(2, 2, 3) if is_last else int(sequence > 1) if draft.happens(0.93) else 4
+        operation = (
+            draft.pick(2, 2, 3) if is_last else int(sequence > 1) if draft.happens(0.92) else draft.pick(0, 4, 4)
+        )
         tokens = [name, str(flow), gaps, str(sequence), str(operation)]
         if draft.is_odd():
             tokens[draft.chance.randrange(len(tokens))] = draft.pick("0", "-1", "x", "65536", "b" * 65)
@@ -140,6 +153,7 @@ def _continue_batch(draft: Draft, kind: str) -> list[tuple[str, int, bool]]:
     """Return the ID and the batch sequence of the next messages of a batch, and whether each one commits it."""
     notes = draft.noted(f"{kind} {draft.stream_name}")
     name, sequence = (str(notes.pop()), int(str(notes.pop()))) if notes else (f"b{len(draft.steps)}", 0)
+    sequence *= not (sequence and draft.happens(0.15))  # The client starts its open batch again.
     count, commits, messages = draft.pick(1, 2, 2, 3, 4), draft.happens(0.8), list[tuple[str, int, bool]]()
     for number in range(1, count + 1):
         sequence += 1 if draft.happens(0.94) else draft.pick(0, 2)
@@ -151,15 +165,24 @@ def _continue_batch(draft: Draft, kind: str) -> list[tuple[str, int, bool]]:
 
 def publish_schedule(draft: Draft) -> None:
     """Publish or cancel a schedule. Unless the trace depends on time, only a schedule for the past fires."""
-    subject, scheduled = values.literal(draft), draft.noted("schedules")
-    if scheduled and draft.happens(0.2):
-        _send(draft, draft.lane("ask"), {"Nats-Schedule-Next": "purge", "Nats-Scheduler": str(draft.pick(*scheduled))})
-        return
+    subject = values.literal(draft)
     soon = ("@every 1s", f"@at {{@{draft.now + 400}}}") if draft.is_timed else ()
-    when = draft.pick(_PAST, _PAST, "@at 2100-01-01T00:00:00Z", "@every 1h", "0 0 0 29 2 *", *soon, *soon)
-    headers = {"Nats-Schedule": draft.pick("@every 1ms", "@at x", "") if draft.is_odd() else when}
-    headers["Nats-Schedule-Target"] = values.pattern(draft) if draft.is_odd() else values.literal(draft)
-    _send(draft, draft.lane("ask"), headers | _draw_headers(draft, subject, SCHEDULE_HEADERS), subject=subject)
-    scheduled.append(subject)
-    if when == _PAST:
+    headers = _schedule_headers(draft, subject, (_PAST, _PAST, *_DISTANT, *soon, *soon))
+    _send(draft, draft.lane("ask"), headers, subject=subject)
+    if headers.get("Nats-Schedule") == _PAST:
         draft.rest(draft.stream_name, _FIRED_MS)
+
+
+def _schedule_headers(draft: Draft, subject: str, times: Sequence[str]) -> dict[str, str]:
+    """Return headers that schedule a message on ``subject`` for one of ``times``, or that cancel a schedule."""
+    scheduled = draft.noted("schedules")
+    if draft.happens(0.25 if scheduled else 0.05):
+        scheduler = str(draft.pick(*scheduled)) if scheduled and draft.happens(0.7) else values.pattern(draft)
+        return {
+            "Nats-Schedule-Next": draft.pick(*_ODD_VALUES) if draft.is_odd(0.2) else "purge",
+            "Nats-Scheduler": scheduler,
+        }
+    scheduled.append(subject)
+    headers = {"Nats-Schedule": draft.pick(*(("@every 1ms", "@at x", "") if draft.is_odd() else times))}
+    headers["Nats-Schedule-Target"] = values.pattern(draft) if draft.is_odd() else values.literal(draft)
+    return headers | _draw_headers(draft, subject, SCHEDULE_HEADERS)

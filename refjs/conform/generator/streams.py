@@ -152,6 +152,7 @@ def _changed_config(draft: Draft) -> Object:
 def delete_stream(draft: Draft) -> None:
     """Delete a stream."""
     draft.ask(f"STREAM.DELETE.{draft.stream_name}", {"a": 1} if draft.is_odd() else None, "delete")
+    draft.noted("deleted copies").extend([COPY] * (draft.stream_name == COPY))
 
 
 def _ask(draft: Draft, endpoint: str, table: fields.Struct, probability: float, kind: str) -> str:
@@ -172,8 +173,9 @@ def list_streams(draft: Draft) -> None:
 
 
 def get_account_info(draft: Draft) -> None:
-    """Request the account's usage and limits."""
-    draft.ask("INFO", kind="account")
+    """Request the account's usage and limits, unless a former mirror or source may have left its consumer behind."""
+    if not draft.noted("deleted copies"):
+        draft.ask("INFO", kind="account")
 
 
 def purge_stream(draft: Draft) -> None:
@@ -212,7 +214,7 @@ def get_message(draft: Draft) -> None:
     """Request a stored message with STREAM.MSG.GET."""
     lane = draft.ask(f"STREAM.MSG.GET.{draft.stream_name}", _selection(draft, *_ONE_MESSAGE), "get")
     if "message" in draft.reply(lane):
-        draft.noted("read messages").append(lane)
+        draft.noted(f"read messages {draft.stream_name}").append(lane)
 
 
 def get_directly(draft: Draft) -> None:
@@ -221,9 +223,10 @@ def get_directly(draft: Draft) -> None:
     if draft.stream_name != COPY and copy is not None and copy.replica.stream.config.mirror_direct:
         return
     if draft.happens(0.15):
-        draft.ask(f"{subject}.{values.stored_subject(draft)}", kind="direct")
+        body = draw_fields(draft, stream_requests.MESSAGE_GET, 0.3) if draft.happens(0.3) else None
+        draft.ask(f"{subject}.{values.stored_subject(draft)}", body, "direct", headers=api_headers(draft))
     else:
-        draft.ask(subject, _selection(draft, *_ONE_MESSAGE, *_MANY_MESSAGES), "direct")
+        draft.ask(subject, _selection(draft, *_ONE_MESSAGE, *_MANY_MESSAGES), "direct", headers=api_headers(draft))
 
 
 def ask_cluster(draft: Draft) -> None:
@@ -250,12 +253,14 @@ def back_up_and_restore(draft: Draft) -> None:
         return
     draft.rest(name)
     if draft.happens(0.9):
-        draft.ask(f"STREAM.DELETE.{name}", kind="delete")
+        delete_stream(draft)
     config = _spoilt(draft, _changed_config(draft) if draft.happens(0.2) else draft.config)
     restore = draft.ask(f"STREAM.RESTORE.{name}", {"config": config, "state": {}}, "restore")
     if "deliver_subject" in draft.reply(restore):
         draft.add(Upload(at=draft.now, lane=draft.lane("upload"), archive=archive, restore=restore))
         draft.configs[draft.account, name] = config
+        if name == COPY:
+            draft.rest(COPY, CONNECTED_MS)
 
 
 def await_copies(draft: Draft) -> None:

@@ -12,7 +12,7 @@ from refjs.conform.matching import Json
 from refjs.conform.traces.compare import body_of
 from refjs.conform.traces.player import is_prompt
 from refjs.conform.traces.run import Finding
-from refjs.conform.traces.trace import Ack, Connect, Request, Restart, Step, Subscribe, Trace
+from refjs.conform.traces.trace import REST, Ack, Connect, Request, Restart, Step, Subscribe, Trace
 
 _ANSWERED: Final = 300
 """The time in milliseconds within which a server is assumed to answer a non-blocking request on any machine."""
@@ -71,7 +71,9 @@ def separate(finding: Finding) -> Iterator[Finding]:
     steps, symptoms = list(finding.trace.steps), {symptom_of(finding)}
     for earlier, mismatch in pairwise((finding.mismatch, *finding.later)):
         step = step_of(finding.trace, earlier.lane)
-        if step is None or not has_no_effect(step, finding) or _STATE.search(earlier.place):
+        # A step that waits for the server to settle reports the state, and later steps depend on the wait.
+        is_of_state = _STATE.search(earlier.place) or earlier.lane.startswith(REST)
+        if step is None or not has_no_effect(step, finding) or is_of_state:
             return
         steps.remove(step)
         later = finding._replace(trace=Trace(steps=list(steps), end=finding.trace.end), mismatch=mismatch, later=())

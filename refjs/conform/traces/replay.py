@@ -64,6 +64,7 @@ def find(  # noqa: PLR0913 (independent options)
     if not mismatches:
         return None
     others = chain(
+        (_shifted_from(played, mismatches[0].lane, ms) for ms in (-_LATE, _LATE)),
         (shifted_earlier(played, time) for time in _LATE_TIMERS),
         (shifted(played, number, _EARLY, _LATE) for number in range(_SHIFTS)),
     )
@@ -72,6 +73,15 @@ def find(  # noqa: PLR0913 (independent options)
     first, *later = mismatches
     expected, actual = after_conversion(trace, ours), after_conversion(trace, theirs)
     return Finding(trace, first, expected, actual, later=later, nats_release=recording.nats_release)
+
+
+def _shifted_from(trace: Trace, lane: str, ms: int) -> Trace:
+    """Move the step ``lane`` and all later ones by ``ms``, in case a timer fires just as that step arrives."""
+    steps = list(trace.steps)
+    first = next((n for n, step in enumerate(steps) if getattr(step, "lane", None) == lane), 0)
+    earliest = steps[first - 1].at if first else 0
+    steps[first:] = [msgspec.structs.replace(step, at=max(step.at + ms, earliest)) for step in steps[first:]]
+    return Trace(steps=steps, end=trace.end + max(ms, 0))
 
 
 def shifted_earlier(trace: Trace, time: int) -> Trace:
