@@ -134,9 +134,9 @@ def decode_direct_get(body: bytes) -> DirectGetRequest:
 
 
 def decode_direct_last(body: bytes, subject: str) -> DirectGetRequest:
-    """Decode the body of a ``DIRECT.GET.<stream>.<subject>`` request, in which only ``no_hdr`` may be set."""
+    """Decode the body of a ``DIRECT.GET.<stream>.<subject>`` request, in which no field may select messages."""
     request = _direct_get(body) if body else DirectGetRequest()
-    plain = DirectGetRequest(no_hdr=request.no_hdr, refusal=request.refusal)
+    plain = DirectGetRequest(no_hdr=request.no_hdr, max_bytes=request.max_bytes, refusal=request.refusal)
     if request != plain:
         return DirectGetRequest(refusal="408 Bad Request")
     request.last_by_subj = subject

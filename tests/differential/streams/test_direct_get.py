@@ -126,6 +126,19 @@ def test_direct_reads_are_answered_alike(servers: Servers, storage: str) -> None
     assert different == []
 
 
+@pytest.mark.req("STR-DIR-003")
+def test_a_direct_get_by_subject_accepts_only_fields_that_select_nothing(servers: Servers) -> None:
+    """``max_bytes`` has no effect on a single message."""
+    bodies, answers = ({"max_bytes": 1}, {"no_hdr": True}, {"batch": 1}, {"seq": 1}), []
+    with servers.pair(reuse=True) as pair, connected(pair) as both:
+        for requester in both:
+            _fill(requester, "memory")
+            replies = (requester.request("$JS.API.DIRECT.GET.D.d.1", json.dumps(body).encode()) for body in bodies)
+            answers.append([_TIMESTAMP.sub(b"", each) for each in replies])
+    assert answers[1] == answers[0]
+    assert [each.startswith(b"NATS/1.0 408") for each in answers[0]] == [False, False, True, True]
+
+
 @pytest.mark.req("STR-DIR-010")
 def test_too_many_subjects_are_refused_alike(servers: Servers) -> None:
     """The last of 1024 subjects may be read at once, that of one more may not."""
