@@ -1,0 +1,40 @@
+"""Each trace in ``known_bugs`` shows the bug of nats-server 2.15.4 that its name stands for."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from typing import Final
+
+import pytest
+from msgspec.structs import replace
+
+from refjs.conform.hunting import known_bugs
+from refjs.conform.hunting.check import check
+from refjs.conform.hunting.comparisons import RESTARTING, STRETCHED, Target
+from refjs.conform.owned import OwnedServer
+from refjs.conform.traces import trace
+from tests.released_server import release_of
+from tests.search.bug_yield import start_command
+
+TRACES: Final = {path.stem: trace.read(path) for path in sorted(Path(__file__).with_name("known_bugs").glob("*.json"))}
+
+
+def test_every_trace_has_the_steps_of_its_known_bug() -> None:
+    """A renamed or narrowed entry would leave its trace without a description."""
+    bugs = {bug.id: bug for bug in known_bugs.read()}
+    for name, each in TRACES.items():
+        assert replace(bugs[name], shows="").explains(each, ""), name
+
+
+@pytest.mark.slow
+@pytest.mark.peer
+@pytest.mark.parametrize("restarts", [False, True])
+def test_nats_server_shows_the_bug_of_every_trace(nats_server_binary: Path, *, restarts: bool) -> None:
+    """A release that fixes one of them must also lose its entry in the list of known bugs."""
+    if release_of(nats_server_binary) != (2, 15, 4):
+        pytest.skip("the traces are for nats-server 2.15.4")
+    traces = {name: each for name, each in TRACES.items() if trace.has_restarts(each) == restarts}
+    with OwnedServer(start_command(nats_server_binary)) as server:
+        target = Target(server.target, strict=False, factors=RESTARTING if restarts else STRETCHED).owning(server)
+        shown = {name: known_bugs.match(finding) for name, finding in check(target, traces).items()}
+    assert {name: bug and bug.id for name, bug in shown.items()} == {name: name for name in traces}
