@@ -2,22 +2,19 @@
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Sequence
 from typing import Final, NamedTuple
 
 import msgspec
 from msgspec.structs import replace
 
 from refjs.conform.families.recorded import anywhere
-from refjs.conform.matching import Json
 from refjs.conform.traces.builder import depends_on_time
-from refjs.conform.traces.compare import ANY_TIME, UNORDERED, Mismatch, Observations, compare, without_times
-from refjs.conform.traces.differences import find_all
+from refjs.conform.traces.compare import ANY_TIME, UNORDERED, Mismatch, Observations, arrival_of, compare, without_times
+from refjs.conform.traces.differences import find_all, find_unmatched
 from refjs.conform.traces.run import TOLERANCE, shifted, try_here
 from refjs.conform.traces.trace import Request, Restart, Trace
 from refjs.types.profile import DEFAULT
-from sim.clients.scripts import STEP_DOWN, arrival_of, configured, has_short_waits, has_timers
+from sim.clients.scripts import STEP_DOWN, configured, has_short_waits, has_timers
 
 _SHIFTS: Final = 4
 _SLIGHT: Final = (12, 12)
@@ -55,7 +52,7 @@ def _in_order(lanes: Observations) -> Observations:
 def _time_of(trace: Trace, mismatch: Mismatch, expected: Observations, actual: Observations, tolerance: int) -> int:
     ours, theirs = expected.get(mismatch.lane, []), actual.get(mismatch.lane, [])
     if mismatch.lane.startswith(UNORDERED):
-        odd = _unmatched(ours, theirs) + _unmatched(theirs, ours)
+        odd = find_unmatched(ours, theirs)
     else:
         lengths = range(max(len(ours), len(theirs)))
         index = next(n for n in lengths if compare({"": ours[n : n + 1]}, {"": theirs[n : n + 1]}, tolerance))
@@ -65,15 +62,6 @@ def _time_of(trace: Trace, mismatch: Mismatch, expected: Observations, actual: O
     times = [at for at in map(arrival_of, odd) if at is not None]
     began = next((step.at for step in trace.steps if getattr(step, "lane", None) == mismatch.lane), 0)
     return min(times, default=began)
-
-
-def _unmatched(messages: Sequence[Json], others: Sequence[Json]) -> list[Json]:
-    """Return the last of those ``messages`` that occur more often than in ``others``, ignoring their times."""
-    left, unmatched = Counter(map(without_times, others)), list[Json]()
-    for each in sorted(messages, key=lambda each: arrival_of(each) or 0):
-        left[without_times(each)] -= 1
-        unmatched += [each] * (left[without_times(each)] < 0)
-    return unmatched
 
 
 def unsteady_from(trace: Trace, expected: Observations, *, restarts: bool, has_exact_clocks: bool) -> int:

@@ -15,10 +15,10 @@ import msgspec
 from refjs.conform.link import TargetError
 from refjs.conform.matching import Json
 from refjs.conform.reports.steps import transfer_in_words
-from refjs.conform.traces.compare import Mismatch, Observations, body_of
+from refjs.conform.traces.compare import Mismatch, Observations, arrival_of, body_of
 from refjs.conform.traces.trace import MARK, Ack, Confirm, Request, Restart, Step, Subscribe, Trace, Unsubscribe
 from refjs.subject.grammar import matches
-from sim.clients.scripts import Script, arrival_of, is_random, scripts_of
+from sim.clients.scripts import Script, is_random, scripts_of
 from sim.plans.actions import Play
 from sim.plans.plan import BadPlanError
 from sim.wording import clipped, counted

@@ -18,7 +18,7 @@ from refjs.conform.families import cases
 from refjs.conform.generator.generate import CONSUMERS, STREAMS, generate
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import Case, depends_on_time
-from refjs.conform.traces.compare import Observations, without_times
+from refjs.conform.traces.compare import Observations, arrival_of, without_times
 from refjs.conform.traces.moments import moved
 from refjs.conform.traces.trace import (
     REST,
@@ -47,7 +47,6 @@ _PRESETS: Final[Mapping[str | None, Mapping[str, bool]]] = {None: {}, "streams":
 _RECORDED: Final = re.compile(r"recorded/(streams|consumers)/(\d{1,18})")
 _ARCHIVE: Final = Path(__file__).with_name("recorded_traces.zip")
 """Random traces that are stored, because recorded responses and the seed corpus need steps that never change."""
-_TIME: Final = re.compile(r"@(-?\d+)")
 _TIMER: Final = re.compile(
     rb'"(ack_wait|backoff|idle_heartbeat|priority_timeout|expires|inactive_threshold|subject_delete_marker_ttl)":'
     rb'\[?[1-9]\d{0,9}\D|-NAK (\{\\"delay\\": ?\d{1,10}\}|\d{1,4}ms)|TTL":"\+?\ds?"|@every \d+m?s|'
@@ -277,12 +276,6 @@ def up_to(end: int, heard: Observations, expected: Observations) -> Observations
 
 def _is_after(end: int, event: Json) -> bool:
     return (arrival_of(event) or 0) > end
-
-
-def arrival_of(message: Json) -> int | None:
-    """Return the time in ms at which a recorded message arrived. An idle heartbeat has no time."""
-    found = _TIME.fullmatch(str(message.get("at"))) if isinstance(message, dict) else None
-    return None if found is None else int(found[1])
 
 
 def with_pauses(

@@ -9,6 +9,7 @@ from refjs.conform.matching import Json
 from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.compare import ANY_TIME, Mismatch, Observations, compare
 from refjs.conform.traces.differences import find_all
+from refjs.conform.traces.normalize import without_tied_heartbeats
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
 from refjs.types.profile import DEFAULT
@@ -69,3 +70,22 @@ def test_a_missing_advisory_is_not_reported_as_a_wrong_time_of_the_next_one() ->
     paused: Json = {"at": "@100", "subject": "PAUSE"}
     mismatch = compare({"any advisories": [terminated, paused]}, {"any advisories": [paused]}, 50)
     assert mismatch == Mismatch("any advisories", "[1]", [terminated], [])
+
+
+def test_a_wrong_reply_comes_before_the_republished_message_that_it_causes() -> None:
+    """The republished messages are sorted by their text, so the first one that differs may be much older."""
+    early: Json = {"at": "@10", "subject": "r.a", "text": "b"}
+    ours = {"any republished": [early], "ask": [{"at": "@500", "json": {"seq": 1, "duplicate": True}}]}
+    theirs = {
+        "any republished": [{"at": "@499", "subject": "r.a", "text": "a"}, early],
+        "ask": [{"at": "@500", "json": {"seq": 2}}],
+    }
+    found = find_all(Trace(steps=[], end=0), DEFAULT, ours, theirs, 100, strict=True)
+    assert [each.lane for each in found] == ["ask", "any republished"]
+
+
+@pytest.mark.parametrize(("delivered_at", "count"), [("@221", 1), ("@260", 2)])
+def test_a_heartbeat_is_ignored_only_if_a_delivery_follows_it_at_once(delivered_at: str, count: int) -> None:
+    """An ack wait and a heartbeat interval of the same length end together."""
+    heartbeat: Json = {"at": "@220", "headers": "NATS/1.0 100 Idle Heartbeat\r\n\r\n"}
+    assert len(without_tied_heartbeats({"sub": [heartbeat, {"at": delivered_at, "text": "x"}]})["sub"]) == count

@@ -8,6 +8,7 @@ bug's vectors. A crash only has to match.
 from __future__ import annotations
 
 import argparse
+import os
 import pickle
 import shlex
 import sys
@@ -74,8 +75,11 @@ def hunt_release(release: str, binaries: Mapping[str, Path], seed: int, seconds:
     """Hunt with random traces on ``release``, and find out until which release each difference lasts."""
     hunt = Hunt(url="", command=start_command(binaries[release]), release="", seed=seed, report=lambda _: None)
     hunt.random_only = True
+    before = os.times()
     hunt.run(seconds)
+    own, of_children = (sum(os.times()[n : n + 2]) - sum(before[n : n + 2]) for n in (0, 2))
     print(
+        f"The hunter used {(own + hunt.cpu_seconds) / (own + of_children):.0%} of the CPU time.",
         f"{hunt.played:,} traces, {hunt.random:,} of them new.",
         hunt.results.random_traces,
         *hunt.results.untried,

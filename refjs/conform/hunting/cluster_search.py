@@ -65,6 +65,7 @@ class ClustersDone(NamedTuple):
     traces: int
     actions: int
     abandoned: Counter[str]
+    cpu_seconds: float = 0.0
 
 
 ClusterMessage: TypeAlias = ClusterCaught | ClustersDone | InternalError
@@ -147,7 +148,7 @@ class ClusterSearcher:
                 finally:  # This also runs if the parent terminates the search.
                     is_over.set()
         finally:
-            self._send(ClustersDone(self._traces, self._actions, self._abandoned))
+            self._send(ClustersDone(self._traces, self._actions, self._abandoned, time.process_time()))
 
     def _send(self, message: ClusterMessage) -> None:
         with self._lock:

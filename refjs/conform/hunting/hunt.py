@@ -110,6 +110,8 @@ class Hunt:
     """The number of random traces. ``played`` also counts generated cases and the runs that confirm and shrink."""
     clusters: ClustersDone | None = None
     """The numbers of traces and actions that clusters have played, if the hunt operated any."""
+    cpu_seconds: float = 0.0
+    """The CPU time of the search processes, without that of their servers."""
     _dropped: Counter[Dropped] = field(default_factory=Counter)
     _of_vectors: list[Deviation] = field(default_factory=list)
     _of_traces: list[Deviation] = field(default_factory=list)
@@ -354,6 +356,7 @@ class Hunt:
         if isinstance(message, ClustersDone):
             del self._running[connection]
             self.clusters = message
+            self.cpu_seconds += message.cpu_seconds
             for reason, count in message.abandoned.most_common(_REASONS_SHOWN):
                 if count:
                     self.results.untried.append(f"The hunt abandoned {counted(count, 'cluster trace')}. {reason}")
@@ -379,6 +382,7 @@ class Hunt:
 
     def _note_done(self, done: Done, caught: Sequence[Trace]) -> None:
         self.played, self.random = self.played + done.played, self.random + done.random
+        self.cpu_seconds += done.cpu_seconds
         self._dropped.update(done.dropped)
         self.passed |= done.passed
         self.results.random_traces.append({"need": done.need.name, "part": done.part.name, "count": done.random})

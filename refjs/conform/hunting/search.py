@@ -119,6 +119,8 @@ class Done(NamedTuple):
     """The number of random traces that were started."""
     passed: frozenset[str] = frozenset()
     """The response fields whose differences the search looked past."""
+    cpu_seconds: float = 0.0
+    """The CPU time of the search process, without that of its servers."""
 
 
 Message: TypeAlias = Caught | Fatal | Stopped | Untried | Done | InternalError
@@ -172,7 +174,8 @@ class Searcher:
             explains = tuple(cause.explains for cause in self._causes)
             left, unexamined = len(self._generated), self._causes.unexamined
             done = Done(task.need, self._played, explains, left, unexamined, task.part, self._unconfirmed)
-            self._send(done._replace(dropped=self._dropped, random=self._random, passed=frozenset(self._causes.passed)))
+            done = done._replace(dropped=self._dropped, random=self._random, passed=frozenset(self._causes.passed))
+            self._send(done._replace(cpu_seconds=time.process_time()))
 
     def _is_over(self, reserve: float = 0.0) -> bool:
         return time.monotonic() > self._began + self._task.seconds - reserve or os.getppid() != self._parent

@@ -117,6 +117,12 @@ def without_times(described: Json) -> str:
     return _MOMENT.sub("@", json.dumps(described))
 
 
+def arrival_of(message: Json) -> int | None:
+    """Return the time in ms at which a recorded message arrived. An idle heartbeat has no time."""
+    found = _MOMENT.fullmatch(str(message.get("at"))) if isinstance(message, dict) else None
+    return None if found is None else int(found[0][1:])
+
+
 def compare(ours: Observations, theirs: Observations, tolerance: int, *, strict: bool = True) -> Mismatch | None:
     """Return the first difference between two servers' recorded messages, or None if they match.
 

@@ -3,11 +3,21 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Collection
+from collections import Counter
+from collections.abc import Collection, Sequence
 from typing import Final
 
 from refjs.conform.matching import Json
-from refjs.conform.traces.compare import ANY_TIME, Mismatch, Observations, compare_as, is_creation_time
+from refjs.conform.traces.compare import (
+    ANY_TIME,
+    UNORDERED,
+    Mismatch,
+    Observations,
+    arrival_of,
+    compare_as,
+    is_creation_time,
+    without_times,
+)
 from refjs.conform.traces.trace import Request, Trace
 from refjs.types.profile import Profile
 
@@ -21,6 +31,8 @@ _PROGRESS: Final = ("mirror", "sources", "delivered", "ack_floor")
 _INDEX: Final = re.compile(r"\[(\d+)\]")
 _FIELD: Final = re.compile(r"\[\d+\]\.json\.(?!state|delivered|num_|error|seq|purged|total|message)(\w+)")
 """Matches a top-level field of a response, unless it shows which messages are stored or delivered."""
+_SIDE_EFFECT_MS: Final = 5
+"""An advisory or a republished message counts as this much later than the reply to the request that caused it."""
 _PULL: Final = "$JS.API.CONSUMER.MSG.NEXT."
 
 
@@ -45,7 +57,9 @@ def find_all(  # noqa: PLR0913 (independent options)
         compare_as(profile, {lane: ours.get(lane, [])}, {lane: theirs.get(lane, [])}, tolerance, strict=strict)
         for lane in dict.fromkeys([*ours, *theirs])
     )
-    ordered = sorted(filter(None, found), key=lambda each: (is_creation_time(each), time_of(trace, ours, each)))
+    ordered = sorted(
+        filter(None, found), key=lambda each: (is_creation_time(each), _time_of(trace, ours, theirs, each))
+    )
     if ordered and passable_field(ordered[0]) in passed:
         ours, theirs = _without_fields(ours, passed), _without_fields(theirs, passed)
         return find_all(trace, profile, ours, theirs, tolerance, strict=strict) or ordered
@@ -84,11 +98,25 @@ def _without_progress(heard: list[Json]) -> list[Json]:
     ]
 
 
-def time_of(trace: Trace, ours: Observations, mismatch: Mismatch) -> int:
+def find_unmatched(ours: Sequence[Json], theirs: Sequence[Json]) -> list[Json]:
+    """Return the messages that only one list has, ignoring their times. Among equal messages, these are the last."""
+    unmatched: list[Json] = []
+    for messages, others in ((ours, theirs), (theirs, ours)):
+        left = Counter(map(without_times, others))
+        for each in sorted(messages, key=lambda each: arrival_of(each) or 0):
+            left[without_times(each)] -= 1
+            unmatched += [each] * (left[without_times(each)] < 0)
+    return unmatched
+
+
+def _time_of(trace: Trace, ours: Observations, theirs: Observations, mismatch: Mismatch) -> int:
     """Return the time in ms at which a difference shows, or ``ANY_TIME`` if that is unknown."""
     if mismatch.lane == "-ERR":
         return -1  # After the loss of the connection, every other reply is missing.
     index, expected = _INDEX.match(mismatch.place), ours.get(mismatch.lane, [])
+    odd = find_unmatched(expected, theirs.get(mismatch.lane, [])) if mismatch.lane.startswith(UNORDERED) else []
+    if times := [at for at in map(arrival_of, odd) if at is not None]:
+        return min(times) + _SIDE_EFFECT_MS
     message = expected[int(index[1])] if index and int(index[1]) < len(expected) else None
     if isinstance(message, dict) and "at" in message:
         return int(str(message["at"])[1:])

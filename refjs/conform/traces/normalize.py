@@ -4,16 +4,18 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from itertools import zip_longest
 from typing import Final
 
 from refjs.conform.matching import Json
 from refjs.conform.traces.ack_floors import without_gaps
-from refjs.conform.traces.compare import Observations, body_of
+from refjs.conform.traces.compare import Observations, arrival_of, body_of
 
 _HEARTBEAT: Final = "100 Idle Heartbeat"
 _LOOKED: Final = re.compile(r"Nats-Last-Stream: \d+\r\n")
 _IDENTITY: Final = re.compile(r"(?<=Nats-Stream-Identity: )\w+")
 """Matches the value of the ``Nats-Stream-Identity`` header, which is unique to each stream (CON-SRC-003)."""
+_TIE_MS: Final = 10
 _PINNED: Final = "io.nats.jetstream.advisory.v1.consumer_group_pinned"
 _DELETED: Final = "Unacknowledged message was deleted"
 
@@ -39,6 +41,19 @@ def said(observations: Observations, *, restarts: bool = False) -> Observations:
                 if not _is_never_pinned(each) and not (restarts and _is_heartbeat(each))
             ]
         )
+        for lane, heard in observations.items()
+    }
+
+
+def without_tied_heartbeats(observations: Observations) -> Observations:
+    """Drop each heartbeat that another message follows at once. Two timers were due together, and either could win."""
+
+    def is_tied(message: Json, following: Json) -> bool:
+        first, second = arrival_of(message), arrival_of(following)
+        return _is_heartbeat(message) and first is not None and second is not None and second - first < _TIE_MS
+
+    return {
+        lane: [each for each, following in zip_longest(heard, heard[1:]) if not is_tied(each, following)]
         for lane, heard in observations.items()
     }
 

@@ -16,7 +16,7 @@ import msgspec
 from refjs.conform.traces.compare import Mismatch, Observations, observe
 from refjs.conform.traces.differences import find_all
 from refjs.conform.traces.moments import after, moved
-from refjs.conform.traces.normalize import said
+from refjs.conform.traces.normalize import said, without_tied_heartbeats
 from refjs.conform.traces.player import Recording
 from refjs.conform.traces.recovery import after_conversion, corrected, reencrypts
 from refjs.conform.traces.run import TOLERANCE, Finding, shifted, try_here
@@ -52,10 +52,10 @@ def find(  # noqa: PLR0913 (independent options)
     restarts, tolerance = bool(recording.absences), factor * TOLERANCE
     # A stall of the machine delays a whole batch, which cannot be retried cheaply. It also shows as a late step.
     leeway = tolerance + (2 * TOLERANCE + recording.late // MILLISECOND if restarts else 0)
-    theirs = said(observe(recording), restarts=restarts)
+    theirs = said(without_tied_heartbeats(observe(recording)), restarts=restarts)
 
     def differs(played: Trace) -> tuple[Observations, list[Mismatch]]:
-        ours = said(try_here(played, profile), restarts=restarts)
+        ours = said(without_tied_heartbeats(try_here(played, profile)), restarts=restarts)
         known = corrected(ours, theirs, tolerance, killed=recording.killed or reencrypts(trace)) if restarts else theirs
         expected, actual = after_conversion(trace, ours), after_conversion(trace, known)
         return ours, find_all(played, profile, expected, actual, leeway, strict=strict, passed=passed)
