@@ -31,6 +31,18 @@ def test_a_known_bug_is_recognised_only_on_nats_server() -> None:
     assert known_bugs.match(_accepted_ttl("x")) is None
 
 
+@pytest.mark.parametrize(("place", "is_known"), [("[0].json.storage", True), ("[0].json.streams", False)])
+def test_a_wrongly_stored_message_is_recognised_in_any_response_that_counts_it(place: str, *, is_known: bool) -> None:
+    """The entry names stream info, and the shrunk trace ends with the account's usage."""
+    builder = TraceBuilder()
+    builder.create()
+    builder.publish("%.a", kind="", headers={"Nats-TTL": str(1 << 64)})
+    mismatch = Mismatch(builder.ask("INFO"), place, 0, 93)
+    finding = Finding(builder.trace(), mismatch, {}, {}, nats_release="2.15.4")
+    assert (known_bugs.match(finding, is_shrunk=True) is not None) is is_known
+    assert known_bugs.match(finding) is None
+
+
 def test_every_known_bug_has_its_own_id_and_needs_certain_steps() -> None:
     """A pattern that matches any step would hide new bugs."""
     bugs = [*known_bugs.read(), *known_bugs.read(known_bugs.FIXED_FILE)]

@@ -26,6 +26,15 @@ FILE: Final = Path(__file__).with_suffix(".toml")
 FIXED_FILE: Final = FILE.with_name("fixed_bugs.toml")
 CLUSTER_FILE: Final = FILE.with_name("cluster_bugs.toml")
 
+_MISSING: Final = "(error 10037|error 10057|status 404)"
+_OF_CONTENTS: Final = re.compile(
+    r"^(STREAM\.\w+|upload) \.json\.(total|state\.(messages|bytes)|state with.*num_subjects)"
+    r"|^INFO \.json\.(storage|memory) |^STREAM.PURGE \.json\.purged "
+    rf"|^(STREAM.MSG|DIRECT).* ({_MISSING} instead of|instead of {_MISSING})"
+)
+"""Matches the symptoms which say that a stream holds other messages. Any read of the stream can show that."""
+_CONTENTS: Final = ("STREAM.INFO .json.state.messages more", "STREAM.INFO .json.state.messages less")
+
 
 @final
 class KnownBug(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
@@ -71,12 +80,14 @@ def match(finding: Finding, *, is_shrunk: bool = False) -> KnownBug | None:
     """Return the first known bug that explains a difference, or None if the server is not nats-server.
 
     The bugs that later releases have fixed are tried only for a shrunk trace. They are so many that one of them would
-    match most long traces by chance.
+    match most long traces by chance. For the same reason, only a shrunk trace may show a bug through another request
+    than its entry names.
     """
     if not finding.nats_release:
         return None
     bugs, symptom = [*fixed_after(finding.nats_release) * is_shrunk, *read()], " ".join(symptom_of(finding))
-    return next((bug for bug in bugs if bug.explains(finding.trace, symptom)), None)
+    symptoms = (symptom, *_CONTENTS) if is_shrunk and _OF_CONTENTS.search(symptom) else (symptom,)
+    return next((bug for each in symptoms for bug in bugs if bug.explains(finding.trace, each)), None)
 
 
 def match_in_cluster(difference: Difference) -> KnownBug | None:
