@@ -12,6 +12,7 @@ from refjs.storage.cipher import WrongKey
 from refjs.storage.codec import CorruptData
 from refjs.storage.log_segments import IN_ENTRY
 from refjs.storage.segments import Segments
+from refjs.stream.conditions import REWRITING_HEADERS
 from refjs.stream.copied import MIRROR, Copied
 from refjs.stream.entries import Publish
 from refjs.types.units import Seq
@@ -156,4 +157,6 @@ class StreamBodies(BodyStore):
 
 def survivor_of(message: Publish, location: int) -> Survivor:
     """Describe the message of a log entry whose body is at ``location``."""
-    return Survivor(location, len(message.body), message.header_size, message.timestamp, message.subject)
+    block = message.body[: message.header_size]
+    may_differ = any(name in block for name in REWRITING_HEADERS)
+    return Survivor(location, len(message.body), message.header_size, message.timestamp, message.subject, may_differ)

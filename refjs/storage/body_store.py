@@ -27,6 +27,8 @@ class Survivor(NamedTuple):
     header_size: int
     ts: int
     subject: bytes | int
+    may_differ: bool = False
+    """Whether the record is a log entry with a header that can make a stream store another body."""
 
 
 class LostBodyError(Exception):

@@ -25,8 +25,8 @@ def label_of(message: StoredMessage, body_store: BodyStore) -> bytes:
 def rebuild_pages(store: MessageStore, lost: list[LostPage], *, derives: bool) -> None:
     """Rebuild the pages ``lost``, and list the messages that were not found in ``store.lost``.
 
-    ``derives`` means that a message with headers may have been stored with another body than its log entry has. If an
-    earlier format did not record a page's sequences, a deleted message can return.
+    ``derives`` means that the stream may store another body than a message's log entry has. If an earlier
+    format did not record a page's sequences, a deleted message can return.
     """
     pages, body_store = store.pages, store.body_store
     assert pages is not None
@@ -73,7 +73,7 @@ def _chain_of(
         candidates = by_checksum.get(subject, [])
     else:
         chain = store.subjects.get(subject)
-        candidates = [] if chain is None or (derives and survivor.header_size) else [chain]
+        candidates = [] if chain is None or (derives and survivor.may_differ) else [chain]
     matching = [each for each in candidates if each.oldest_seq <= seq <= each.newest_seq]
     return matching[0] if len(matching) == 1 else None
 

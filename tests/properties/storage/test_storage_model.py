@@ -78,6 +78,13 @@ def test_a_trace_that_once_failed_leaves_exactly_the_messages_of_the_model(numbe
     play(case.trace, case.schedule)
 
 
+@pytest.mark.parametrize("path", sorted(_RECORDED.with_name("found").glob("*.json")), ids=lambda path: path.stem)
+def test_a_shrunk_trace_that_once_failed_leaves_exactly_the_messages_of_the_model(path: Path) -> None:
+    """Each file holds a ``Case``, and its name describes the fault."""
+    case = msgspec.json.decode(path.read_bytes(), type=Case)
+    play(case.trace, case.schedule)
+
+
 def forget_bounds_after_empty_messages(monkeypatch: pytest.MonkeyPatch) -> None:
     """Give an empty message the location 0, which resets the lowest segment of its page, and trust that bound."""
     store_bodies = paging._store_bodies

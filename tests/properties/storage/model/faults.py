@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import Final
 
 from refjs.types.units import SECOND
@@ -12,8 +13,8 @@ from tests.properties.storage.model.schedule import Deployment, Draws, Event
 from tests.properties.storage.model.session import CAPACITY, Session
 
 _LIMITS: Final = frozenset({"max_msgs", "max_msgs_per_subject", "max_bytes"})
-_CHANGING_HEADERS: Final = frozenset({"allow_msg_counter", "allow_msg_schedules", "subject_delete_marker_ttl"})
-"""With these settings, a rebuilt index page omits messages with headers (docs/durability.md)."""
+_REWRITING: Final = re.compile(rb"Nats-(Incr|Schedule|TTL)")
+"""A rebuilt index page omits the messages with these headers (docs/durability.md)."""
 
 
 class Faults(Session):
@@ -157,9 +158,9 @@ class Faults(Session):
             hit = self._messages_in(name, places)
             if self.replicas == 1:  # The page can be in a compressed file, whose messages are then damaged too.
                 self._hit |= hit
-            is_derived = bool(self.past_settings & _CHANGING_HEADERS)
             with_headers = {seq for seq, each in self.model.messages.items() if each.block}
-            hit |= self._hit | (with_headers if is_derived else with_headers & self._unproven)
+            rewritten = {seq for seq, each in self.model.messages.items() if _REWRITING.search(each.block)}
+            hit |= self._hit | rewritten | (with_headers & self._unproven)
             self.note(places)
             self.servers.kill(name)
             for place in places:
