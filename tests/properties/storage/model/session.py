@@ -65,6 +65,8 @@ class Session:
         """Whether the latest request was a secure delete, which makes everything durable."""
         self.interruption: Draws | None = None
         """The choices for a power failure during the next request that the model predicts."""
+        self._requested: Mapping[str, Any] = {}
+        """The latest accepted configuration, as it was sent. The server may refuse the form that it returns."""
         self._erased: set[bytes] = set()
         self.sent: list[tuple[Request, int]] = []
         """The publishes that the client may send again, with the numbers of their tokens."""
@@ -113,7 +115,7 @@ class Session:
         reply = servers.connect("n1").api("STREAM.CREATE.S", config)
         servers.run(SECOND)
         if "error" not in reply:
-            self._take_config(reply)
+            self._take_config(config, reply)
             self._adopt()
         return "error" not in reply
 
@@ -121,18 +123,19 @@ class Session:
         """Give the stream all its replicas, unless it has them."""
         if self.model.config["num_replicas"] < self.replicas:
             self.servers.await_metadata()
-            reply = self.client.api("STREAM.UPDATE.S", {**self.model.config, "num_replicas": self.replicas})
+            config = {**self._requested, "num_replicas": self.replicas}
+            reply = self.client.api("STREAM.UPDATE.S", config)
             assert "error" not in reply, reply
-            self._take_config(reply)
+            self._take_config(config, reply)
             self.servers.run(5 * SECOND)
 
     def update(self, config: Mapping[str, Any]) -> None:
         """Try to update the stream."""
         self.servers.await_metadata()
-        payload = json.dumps(self._adapt(config, self.model.config["num_replicas"])).encode()
-        reply = self._request("$JS.API.STREAM.UPDATE.S", payload, b"", None)
+        config = self._adapt(config, self.model.config["num_replicas"])
+        reply = self._request("$JS.API.STREAM.UPDATE.S", json.dumps(config).encode(), b"", None)
         if "error" not in reply:
-            self._take_config(reply)
+            self._take_config(config, reply)
 
     def _adapt(self, drawn: Mapping[str, Any], replicas: int) -> dict[str, Any]:
         """Return a drawn configuration for a file stream in which nothing expires during a run."""
@@ -142,8 +145,8 @@ class Session:
         config |= {"duplicate_window": _NEVER, "max_age": _NEVER * bool(config.get("max_age"))}
         return config | {"allow_rollup_hdrs": not config.get("deny_purge"), "allow_atomic": True}
 
-    def _take_config(self, reply: Mapping[str, Any]) -> None:
-        self.model.config = reply["config"]
+    def _take_config(self, requested: Mapping[str, Any], reply: Mapping[str, Any]) -> None:
+        self._requested, self.model.config = requested, reply["config"]
         in_effect = {name: value for name, value in reply["config"].items() if value not in (False, -1, "none")}
         self.past_settings |= in_effect.keys()
         self.note(in_effect)
