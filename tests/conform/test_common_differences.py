@@ -10,9 +10,11 @@ from refjs.conform.traces.builder import TraceBuilder
 from refjs.conform.traces.compare import ANY_TIME, Mismatch, Observations, compare
 from refjs.conform.traces.differences import find_all
 from refjs.conform.traces.normalize import without_tied_heartbeats
+from refjs.conform.traces.player import Player
 from refjs.conform.traces.run import Finding
 from refjs.conform.traces.trace import Trace
 from refjs.types.profile import DEFAULT
+from refjs.types.units import SECOND
 
 
 def _consumer_info(floor: int, pending: int) -> Observations:
@@ -89,3 +91,15 @@ def test_a_heartbeat_is_ignored_only_if_a_delivery_follows_it_at_once(delivered_
     """An ack wait and a heartbeat interval of the same length end together."""
     heartbeat: Json = {"at": "@220", "headers": "NATS/1.0 100 Idle Heartbeat\r\n\r\n"}
     assert len(without_tied_heartbeats({"sub": [heartbeat, {"at": delivered_at, "text": "x"}]})["sub"]) == count
+
+
+def test_a_trace_stops_waiting_for_a_server_that_answers_nothing() -> None:
+    """Fifty timeouts of five seconds would use up much of a hunt's budget."""
+    builder = TraceBuilder()
+    for _ in range(50):
+        builder.look()
+    player, now = Player(builder.trace(), "x", checks=True), 0
+    while not player.finished:
+        now = player.due()
+        player.act(now)
+    assert 10 * SECOND < now < 30 * SECOND

@@ -24,7 +24,7 @@ from refjs.conform.traces.differences import find_all
 from refjs.conform.traces.lockstep import Pace, Patience
 from refjs.conform.traces.normalize import said
 from refjs.conform.traces.play import Restarter, play
-from refjs.conform.traces.player import LOST, Player, Recording
+from refjs.conform.traces.player import LOST, TIMEOUTS, Player, Recording
 from refjs.conform.traces.replay import find
 from refjs.conform.traces.run import Finding, try_here
 from refjs.conform.traces.stage import Performer, Stage
@@ -346,11 +346,15 @@ class InTime(_Concurrent):
         return _OnSchedule(stretched(trace, factor)), evaluate
 
 
-def play_on_schedule(target: Target, traces: Sequence[Trace], prefixes: Sequence[str] = ()) -> list[Recording]:
+def play_on_schedule(
+    target: Target, traces: Sequence[Trace], prefixes: Sequence[str] = (), timeouts: int = TIMEOUTS
+) -> list[Recording]:
     """Play ``traces`` together without comparing the replies. Raise ``TargetError`` if the server fails meanwhile."""
     link, prefixes = SocketLink(target.url), prefixes or [_new_prefix() for _ in traces]
     try:
-        recordings = play(link, traces, prefixes, _clock_offset(), target.restart, checks=True, login=setups.login)
+        recordings = play(
+            link, traces, prefixes, _clock_offset(), target.restart, checks=True, timeouts=timeouts, login=setups.login
+        )
     finally:
         link.close_all()
     if any(LOST in each.errors for each in recordings):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from contextlib import closing
+from functools import partial
 from typing import Final
 
 from msgspec.structs import replace
@@ -19,6 +20,8 @@ from refjs.conform.traces.trace import Restart, Trace, configures
 _PACE: Final = 3
 _SETTLE: Final = 40
 """The ms between the steps of a hurried trace, and after its last step."""
+_HURRIED_TRIES: Final = 3
+"""A race, such as a deadlock of the server's API, can keep the fatal request from being served in one try."""
 
 
 def find_fatal(server: OwnedServer, suspects: Sequence[Trace], is_over: Callable[[], bool]) -> Trace | None:
@@ -29,10 +32,13 @@ def find_fatal(server: OwnedServer, suspects: Sequence[Trace], is_over: Callable
     """
     server.reset()
     hurried = [_hurried(each) for each in suspects]
-    if hurried and not is_over() and _crashes(server, hurried, play_on_schedule):
-        found = _bisect(hurried, lambda traces: not is_over() and _crashes(server, traces, play_on_schedule))
-        if found is not None:
-            return found
+    play = partial(play_on_schedule, timeouts=0)
+    for _ in range(_HURRIED_TRIES if hurried else 0):
+        if not is_over() and _crashes(server, hurried, play):
+            found = _bisect(hurried, lambda traces: not is_over() and _crashes(server, traces, play))
+            if found is not None:
+                return found
+        server.reset()
     return _bisect(suspects, lambda traces: not is_over() and _crashes(server, traces, play_together))
 
 

@@ -36,6 +36,9 @@ _ERRORS: Final = 20
 _RESERVE: Final = 0.15
 _RESERVE_MAX: Final = 40.0
 """The fraction of a search's time, and the most seconds, that are left for confirming and shrinking the last traces."""
+_CRASH_SHARE: Final = 0.15
+_CRASH_SECONDS_MIN: Final = 90.0
+"""The fraction of a search's time, and the least seconds, that it may spend on finding the cause of one crash."""
 _RANDOM_STEPS: Final = 2
 """The number of random steps for each step of a generated case. Vectors also take time, so this is more than one."""
 _TIMED_AT_FIRST: Final = 64
@@ -247,7 +250,8 @@ class Searcher:
         log = server.crash_log()
         found = None
         try:
-            found = find_fatal(server, running, self._is_over)
+            until = time.monotonic() + max(_CRASH_SHARE * self._task.seconds, _CRASH_SECONDS_MIN)
+            found = find_fatal(server, running, lambda: self._is_over() or time.monotonic() > until)
         finally:
             # A server that merely failed to start once, for example because its port was taken, has not crashed.
             if log is not None or found is not None:

@@ -10,7 +10,7 @@ from heapq import heapify, heappop, heappush
 from typing import Final, TypeAlias, final
 
 from refjs.conform.link import Link, TargetError
-from refjs.conform.traces.player import LOST, Player, Recording
+from refjs.conform.traces.player import LOST, TIMEOUTS, Player, Recording
 from refjs.conform.traces.setup import Setup, merged, password_login
 from refjs.conform.traces.trace import (
     Restart,
@@ -46,6 +46,7 @@ def play(  # noqa: PLR0913 (independent options)
     restart: Restarter | None = None,
     *,
     checks: bool = False,
+    timeouts: int = TIMEOUTS,
     login: Login = password_login,
 ) -> list[Recording]:
     """Play ``traces`` concurrently, delete their streams, and return the messages that each trace received.
@@ -54,8 +55,12 @@ def play(  # noqa: PLR0913 (independent options)
     different name prefix. The ``restart`` function is required if any trace restarts the server. The server is
     restarted only after all running traces have reached a restart step. With ``checks``, each step is followed by a
     PING, and the step's recorded time is the time of the server's response. ``login`` is for traces with accounts.
+    ``timeouts`` is the number of missing responses for which a trace with ``checks`` waits the full time.
     """
-    players = {str(index): Player(trace, prefixes[index], checks=checks) for index, trace in enumerate(traces)}
+    players = {
+        str(index): Player(trace, prefixes[index], checks=checks, timeouts=timeouts)
+        for index, trace in enumerate(traces)
+    }
     for name, player in players.items():
         link.open(name)
         link.send(name, player.greeting(link.credentials(name)))

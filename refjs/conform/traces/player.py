@@ -56,6 +56,7 @@ _UNHURRIED: Final = ("$JS.API.CONSUMER.MSG.NEXT.", "$JS.API.CONSUMER.RESET.", "$
 """The API subjects whose requests may get a delayed response or no response."""
 
 _TIMEOUT: Final = 5 * SECOND
+TIMEOUTS: Final = 2
 _PATIENCE: Final = 200 * MILLISECOND
 """How long a case with restarts waits for a response to a publish, pull request or ack. There may be no response.
 
@@ -155,7 +156,9 @@ class Player:
     the step after it was sent.
     """
 
-    def __init__(self, trace: Trace, prefix: str, *, checks: bool = False, in_lockstep: bool = False) -> None:
+    def __init__(
+        self, trace: Trace, prefix: str, *, checks: bool = False, in_lockstep: bool = False, timeouts: int = TIMEOUTS
+    ) -> None:
         self.recording = Recording(prefix=prefix)
         self._checks = checks
         self._pings = checks or (in_lockstep and any(step.client for step in trace.steps))
@@ -172,6 +175,8 @@ class Player:
         self._is_acked = self._is_patient and not any("no_ack" in _fields(step) for step in trace.steps)
         """Whether a publish normally gets a response, so that a longer wait for it rarely delays a batch."""
         self._timeout = _TIMEOUT
+        self._timeouts_left = timeouts
+        """After this many timeouts the trace waits only briefly, because a hung server would stall it for minutes."""
         self._awaited = ""
         self.setup = Setup()
         """The trace's current set-up, with its prefix filled in."""
@@ -205,6 +210,8 @@ class Player:
     def due(self) -> Nanos:
         """Return when the next step is due, which is later than scheduled if a response is still outstanding."""
         timeout = _TIMEOUT if self.pending_answers else self._timeout if self._awaited else self._distance()
+        if self._timeouts_left <= 0 and timeout == _TIMEOUT:
+            timeout = _PATIENCE
         return max(self._scheduled(), self._acted + timeout)
 
     def _scheduled(self) -> Nanos:
@@ -235,6 +242,8 @@ class Player:
             return b""
         self.recording.times.append(max(now - self._start, 0) // MILLISECOND)
         self.recording.late = max(self.recording.late, now - self._scheduled())
+        if self._checks and (self._awaited or self.pending_answers) and now >= self._acted + _TIMEOUT:
+            self._timeouts_left -= 1
         self._awaited = ""
         self._acted = now
         step = self._trace.steps[self._next]
