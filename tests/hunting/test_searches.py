@@ -12,7 +12,7 @@ from refjs.conform.families import cases
 from refjs.conform.families.streams import expiry
 from refjs.conform.hunting.causes import Cause, Causes
 from refjs.conform.hunting.comparisons import InTime, Target, is_outlived
-from refjs.conform.hunting.fatal import find_fatal
+from refjs.conform.hunting.fatal import Culprit, CulpritShrinker, find_fatal, play_together
 from refjs.conform.hunting.scheduler import Scheduler
 from refjs.conform.hunting.scripts import Need, need_of
 from refjs.conform.hunting.triage import Triage
@@ -120,6 +120,21 @@ def test_a_trace_that_crashes_a_server_loses_its_needless_steps_and_fields() -> 
         found = find_fatal(server, [Trace(steps=steps, end=9_000)], lambda: False)
     assert found is not None
     assert [(step.subject, step.json) for step in found.steps] == [("$JS.API.INFO", {})]
+
+
+def test_two_traces_with_the_same_crash_are_shrunk_in_the_background_and_reported_once() -> None:
+    """The second trace has all features of the first one's shrunk form."""
+    steps = [Request(at=0, subject="a"), Request(at=1, lane="a", subject="$JS.API.INFO")]
+    trace, reported = Trace(steps=steps, end=9), list[Trace]()
+    shrinker = CulpritShrinker(f"{sys.executable} -m tests.hunting.ending_server {{port}}", "", lambda: False)
+    for _ in range(2):
+        shrinker.add(Culprit(trace, play_together, trace), reported.append)
+    until = time.monotonic() + 60
+    while not reported and time.monotonic() < until:
+        time.sleep(0.05)
+        shrinker.report_finished()
+    shrinker.close()
+    assert [[step.subject for step in each.steps] for each in reported] == [["$JS.API.INFO"]]
 
 
 def test_what_ends_a_server_is_found_behind_a_restart_and_on_a_damaged_store() -> None:

@@ -1,11 +1,13 @@
-"""Finds the trace that crashed a server, by bisecting the traces that were running."""
+"""Finds the trace that crashed a server, by bisecting the traces that were running, and shrinks it."""
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Sequence
-from contextlib import closing
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import closing, suppress
 from functools import partial
-from typing import Final
+from typing import Final, NamedTuple, TypeAlias, final
 
 from msgspec.structs import replace
 
@@ -13,6 +15,7 @@ from refjs.conform.hunting.comparisons import UNSTRETCHED, Target, check_alive, 
 from refjs.conform.hunting.scheduler import Batch, Scheduler, Task
 from refjs.conform.hunting.scripts import Need, need_of
 from refjs.conform.hunting.shrink import shrink_while
+from refjs.conform.hunting.symptoms import features
 from refjs.conform.link import TargetError
 from refjs.conform.owned import OwnedServer
 from refjs.conform.traces.trace import Restart, Trace, configures
@@ -24,22 +27,89 @@ _HURRIED_TRIES: Final = 3
 """A race, such as a deadlock of the server's API, can keep the fatal request from being served in one try."""
 
 
-def find_fatal(server: OwnedServer, suspects: Sequence[Trace], is_over: Callable[[], bool]) -> Trace | None:
-    """Return the smallest trace that crashes or hangs ``server``, or None if no such trace is found.
+_Play: TypeAlias = Callable[[Target, Sequence[Trace]], object]
+
+
+class Culprit(NamedTuple):
+    """A trace that crashes or hangs a server on its own, if it is played with ``play``."""
+
+    trace: Trace
+    play: _Play
+    original: Trace
+    """The same trace with its pauses and restarts."""
+
+    def shrink(self, server: OwnedServer, is_over: Callable[[], bool]) -> Trace:
+        """Return the smallest form of the trace that is found before ``is_over``."""
+        return shrink_while(self.trace, lambda trace: not is_over() and _crashes(server, self.play, [trace]))
+
+
+def find_culprit(server: OwnedServer, suspects: Sequence[Trace], is_over: Callable[[], bool]) -> Culprit | None:
+    """Return a trace that crashes or hangs ``server``, or None if no such trace is found.
 
     The traces are first tried without their pauses and restarts, because most crashes need neither. The server is
     running again when this function returns.
     """
-    server.reset()
-    hurried = [_hurried(each) for each in suspects]
-    play = partial(play_on_schedule, timeouts=0)
-    for _ in range(_HURRIED_TRIES if hurried else 0):
-        if not is_over() and _crashes(server, hurried, play):
-            found = _bisect(hurried, lambda traces: not is_over() and _crashes(server, traces, play))
-            if found is not None:
-                return found
+
+    def crashes(play: _Play, traces: Sequence[Trace]) -> bool:
+        return not is_over() and _crashes(server, play, traces)
+
+    hurried, play = [_hurried(each) for each in suspects], partial(play_on_schedule, timeouts=0)
+    for _ in range(_HURRIED_TRIES):
         server.reset()
-    return _bisect(suspects, lambda traces: not is_over() and _crashes(server, traces, play_together))
+        if hurried and crashes(play, hurried) and (found := _bisect(hurried, partial(crashes, play))):
+            return Culprit(found, play, suspects[hurried.index(found)])
+    server.reset()
+    found = _bisect(suspects, partial(crashes, play_together))
+    return found and Culprit(found, play_together, found)
+
+
+def find_fatal(server: OwnedServer, suspects: Sequence[Trace], is_over: Callable[[], bool]) -> Trace | None:
+    """Return the smallest trace that crashes or hangs ``server``, or None if no such trace is found."""
+    culprit = find_culprit(server, suspects, is_over)
+    return None if culprit is None else culprit.shrink(server, is_over)
+
+
+@final
+class CulpritShrinker:
+    """Shrinks culprits one at a time on a server of its own. That takes many restarts, and the search goes on."""
+
+    def __init__(self, command: str, url: str, is_over: Callable[[], bool]) -> None:
+        self._start = partial(OwnedServer, command, url or None)
+        self._is_over = is_over
+        self._is_closed = False
+        self._pool = ThreadPoolExecutor(1)
+        self._jobs: deque[tuple[Future[Trace | None], Callable[[Trace], None]]] = deque()
+        self._known: list[frozenset[str]] = []
+
+    def add(self, culprit: Culprit, report: Callable[[Trace], None]) -> None:
+        """Shrink ``culprit``. A later call of ``report_finished`` passes the result to ``report``."""
+        self._jobs.append((self._pool.submit(self._shrink, culprit), report))
+
+    def learn(self, fatal: Trace) -> None:
+        """Do not shrink or report the culprits that have all features of the shrunk trace ``fatal``."""
+        self._known.append(features(fatal.steps))
+
+    def _shrink(self, culprit: Culprit) -> Trace | None:
+        if any(map(features(culprit.trace.steps).issuperset, self._known)):
+            return None
+        with suppress(TargetError), self._start() as server:
+            small = culprit.shrink(server, lambda: self._is_closed or self._is_over())
+            self.learn(small)
+            return small
+        return culprit.trace
+
+    def report_finished(self) -> None:
+        """Report the traces that have been shrunk since the last call."""
+        while self._jobs and self._jobs[0][0].done():
+            future, report = self._jobs.popleft()
+            if (small := future.result()) is not None:
+                report(small)
+
+    def close(self) -> None:
+        """Stop shrinking, and report the remaining culprits as they are."""
+        self._is_closed = True
+        self._pool.shutdown()
+        self.report_finished()
 
 
 def _hurried(trace: Trace) -> Trace:
@@ -49,13 +119,11 @@ def _hurried(trace: Trace) -> Trace:
 
 
 def _bisect(suspects: Sequence[Trace], crashes: Callable[[Sequence[Trace]], bool]) -> Trace | None:
-    """Return the shrunk form of a suspect that crashes the server on its own."""
+    """Return a suspect that crashes the server on its own."""
     while len(suspects) > 1:
         half = len(suspects) // 2
         suspects = suspects[:half] if crashes(suspects[:half]) else suspects[half:]
-    if not suspects or not crashes(suspects):
-        return None
-    return shrink_while(suspects[0], lambda trace: crashes([trace]))
+    return suspects[0] if suspects and crashes(suspects) else None
 
 
 def play_together(target: Target, traces: Sequence[Trace]) -> None:
@@ -69,7 +137,7 @@ def play_together(target: Target, traces: Sequence[Trace]) -> None:
         scheduler.run(iter([play_once()]))
 
 
-def _crashes(server: OwnedServer, traces: Sequence[Trace], play: Callable[[Target, Sequence[Trace]], object]) -> bool:
+def _crashes(server: OwnedServer, play: _Play, traces: Sequence[Trace]) -> bool:
     """Play ``traces`` and return whether the server crashed or hung. A failed server starts again empty."""
     try:
         play(Target(server.target).owning(server), traces)

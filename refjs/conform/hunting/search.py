@@ -16,7 +16,7 @@ from typing import Final, NamedTuple, TypeAlias, final
 
 from refjs.conform.hunting.causes import Cause, Causes
 from refjs.conform.hunting.comparisons import RESTARTING, Target, is_alive
-from refjs.conform.hunting.fatal import find_fatal
+from refjs.conform.hunting.fatal import CulpritShrinker, find_culprit
 from refjs.conform.hunting.scheduler import Scheduler
 from refjs.conform.hunting.scripts import BATCH, Need, Part, RandomCases, generated
 from refjs.conform.hunting.triage import Dropped, Triage
@@ -159,6 +159,7 @@ class Searcher:
         self._parent = os.getppid()
         self._began = time.monotonic()
         self._causes = Causes()
+        self._shrinker = CulpritShrinker(task.command, task.url, self._is_over)
         self._generated: deque[Case] = deque()
         self._played = self._errors = self._unconfirmed = self._random = 0
         self._dropped: Mapping[Dropped, int] = {}
@@ -205,7 +206,12 @@ class Searcher:
         def listen() -> bool:
             """Take in what the other searches have found, and return whether the time is up."""
             for each in self._receive():
-                scheduler.avoid(each) if isinstance(each, Trace) else triage.learn(each)
+                if isinstance(each, Trace):
+                    scheduler.avoid(each)
+                    self._shrinker.learn(each)
+                else:
+                    triage.learn(each)
+            self._shrinker.report_finished()
             return self._is_over()
 
         try:
@@ -223,6 +229,7 @@ class Searcher:
         finally:
             self._played, self._unconfirmed, self._dropped = scheduler.played, triage.unconfirmed, triage.dropped
             triage.finish()
+            self._shrinker.close()
 
     def _possible(self, server: OwnedServer | None, cases: Iterator[Case]) -> Iterator[Case]:
         """Yield the cases whose set-ups the server supports, and report the others as not tried."""
@@ -247,16 +254,29 @@ class Searcher:
         if server is None:
             self._send(Fatal(need, str(error), None, suspects=running))
             raise error
-        log = server.crash_log()
-        found = None
+        log, culprit = server.crash_log(), None
+        until = time.monotonic() + max(_CRASH_SHARE * self._task.seconds, _CRASH_SECONDS_MIN)
+
+        def is_over() -> bool:
+            return self._is_over() or time.monotonic() > until
+
+        def report(fatal: Trace) -> None:
+            scheduler.avoid(fatal)
+            self._send(Fatal(need, str(error), fatal, log or ""))
+
         try:
-            until = time.monotonic() + max(_CRASH_SHARE * self._task.seconds, _CRASH_SECONDS_MIN)
-            found = find_fatal(server, running, lambda: self._is_over() or time.monotonic() > until)
+            culprit = find_culprit(server, running, is_over)
         finally:
             # A server that merely failed to start once, for example because its port was taken, has not crashed.
-            if log is not None or found is not None:
-                self._send(Fatal(need, str(error), found, log or "", running if found is None else ()))
-        return found
+            if culprit is None and log is not None:
+                self._send(Fatal(need, str(error), None, log, running))
+        if culprit is None:
+            return None
+        if server.takes_address:
+            self._shrinker.add(culprit, report)
+        else:  # The start command can run only one server at a time.
+            report(culprit.shrink(server, is_over))
+        return culprit.original
 
     def _cases(self, server: OwnedServer | None, drawn: RandomCases) -> Iterator[Case]:
         """Yield random traces and generated cases in turns. Traces with restarts take turns by the batch."""
