@@ -120,7 +120,7 @@ def without_times(described: Json) -> str:
 def arrival_of(message: Json) -> int | None:
     """Return the time in ms at which a recorded message arrived. An idle heartbeat has no time."""
     found = _MOMENT.fullmatch(str(message.get("at"))) if isinstance(message, dict) else None
-    return None if found is None else int(found[0][1:])
+    return None if found is None else int(found[1])
 
 
 def compare(ours: Observations, theirs: Observations, tolerance: int, *, strict: bool = True) -> Mismatch | None:

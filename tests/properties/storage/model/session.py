@@ -205,8 +205,11 @@ class Session:
         """Take over the leader's messages. Those that the model has seen before must be the same as then."""
         leader, model = self.servers.hosts()[self.client.server], self.model
         held, last_seq = judge.held_by(leader), leader.replica.stream.store.last_seq
-        wrong = [seq for seq, each in held.items() if each is None or seq <= model.last_seq]
-        wrong = [seq for seq in wrong if held[seq] is None or held[seq] != model.messages.get(seq)]
+        wrong = [
+            seq
+            for seq, each in held.items()
+            if each is None or (seq <= model.last_seq and each != model.messages.get(seq))
+        ]
         assert not wrong, f"the leader has lost or changed the messages {wrong}"
         assert last_seq >= model.last_seq, "sequences would be used again"
         model.messages, model.last_seq = {seq: each for seq, each in held.items() if each is not None}, last_seq
@@ -225,15 +228,15 @@ class Session:
         payload = token + b"." * (len(step.text) * step.repeat - 1) if step.text else b""
         return Message(_fill(step.subject).encode(), headers.build(b"", fields) if fields else b"", payload)
 
-    def can_predict(self, step: Request, *others: str) -> bool:
-        """Return whether the model has the rules for a publish that may also have the headers ``others``."""
-        names = step.headers.keys() - {*MODELLED_HEADERS, *others}
+    def _can_predict(self, step: Request) -> bool:
+        """Return whether the model has the rules for a publish."""
+        names = step.headers.keys() - {*MODELLED_HEADERS}
         unknown = names if "any_settings" in self.features else names & {*_OF_BATCHES}
         return self.model.is_predictive and not unknown
 
     def publish(self, step: Request, number: int = 0) -> None:
         """Publish one message, which has a new token unless ``number`` is given."""
-        message, is_predicted = self._message_of(step, number), self.can_predict(step)
+        message, is_predicted = self._message_of(step, number), self._can_predict(step)
         self.sent.append((step, number or self._count))
         expected = self.model.copy().publish(message) if is_predicted else "unknown"
         self.note(f"{message.token.decode()} as {expected}")
@@ -246,7 +249,7 @@ class Session:
 
     def publish_again(self, back: int) -> None:
         """Publish a recent message again if that cannot store it twice. Correct the sequence that it expects."""
-        if back < len(self.sent) and self.can_predict(self.sent[-1 - back][0]):
+        if back < len(self.sent) and self._can_predict(self.sent[-1 - back][0]):
             step, number = self.sent[-1 - back]
             token = b"<%06d>" % number
             if token in self.model.ids or all(each.token != token for each in self.stored.values()):
@@ -264,7 +267,7 @@ class Session:
         assert self.servers.run_until(lambda: len(client.messages) == len(messages), 2 * SECOND), "acks are missing"
         acks = [json.loads(each or b"{}") for each in client.take()]
         client.unsub(sid)
-        if all(map(self.can_predict, steps)):
+        if all(map(self._can_predict, steps)):
             seqs = [self.model.publish(each) for each in messages]
             self.note(seqs)
             assert [0 if "error" in each else each["seq"] for each in acks] == seqs, acks
