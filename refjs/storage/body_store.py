@@ -28,7 +28,7 @@ class Survivor(NamedTuple):
     ts: int
     subject: bytes | int
     may_differ: bool = False
-    """Whether the record is a log entry with a header that can make a stream store another body."""
+    """Whether the stream may have changed the message before storing it, so that this log entry is not a true copy."""
 
 
 class LostBodyError(Exception):

@@ -22,7 +22,7 @@ _ID_FIRST: Final = b"NATS/1.0\r\nNats-Msg-Id:"
 _BLOCK_END: Final = b"\r\n\r\n"
 _NO_LINE_FEEDS: Final = bytes.maketrans(b"\n", b" ")
 REWRITING_HEADERS: Final = (b"Nats-Incr", b"Nats-Schedule", b"Nats-TTL")
-"""The headers for which a stream may store another body than was published."""
+"""The headers that can cause a stream to change a message before storing it."""
 
 
 @final

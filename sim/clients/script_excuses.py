@@ -1,6 +1,7 @@
 """Lists the situations in which a correct server may respond to a script differently from the reference server.
 
-The entries have the form of the oracle's known bugs. Only the steps up to a difference can excuse it.
+The entries have the same form as the oracle's known bugs.
+An entry applies only if its steps precede the difference.
 """
 
 from __future__ import annotations
@@ -26,19 +27,19 @@ EXCUSES: Final = (
     ),
     KnownBug(
         "origin-deleted",
-        "If the origin of a mirror or source has been deleted, a restart changes its status to never connected.",
+        "After a restart, a mirror or source whose origin was deleted reports that it has never been connected.",
         [[_COPY, "^STREAM.DELETE", _FAULT]],
         _STATUS + r"(\.active)? ",
     ),
     KnownBug(
         "origin-recreated",
-        "A restart connects a mirror or source to a recreated origin at once, and not after missing heartbeats.",
+        "A mirror or source finds a recreated origin at once after a restart, but otherwise only after a timeout.",
         [[_COPY, "^STREAM.DELETE .*%[ST]", "^STREAM.(CREATE|RESTORE) .*%[ST]", _FAULT]],
         r"^STREAM.INFO",
     ),
     KnownBug(
         "copy-held-up",
-        "A mirror or source that cannot store a message learns its lag at each retry, and a restart retries at once.",
+        "A blocked mirror or source updates its lag only when it retries, and a restart causes an early retry.",
         [[f"^(?=.*({_COPY}))(?=.*max_msg_size:)", _FAULT]],
         _STATUS + r"\.lag ",
     ),

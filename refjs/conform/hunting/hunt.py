@@ -111,7 +111,7 @@ class Hunt:
     clusters: ClustersDone | None = None
     """The numbers of traces and actions that clusters have played, if the hunt operated any."""
     cpu_seconds: float = 0.0
-    """The CPU time of the search processes, without that of their servers."""
+    """The CPU time that the search processes have used. The servers under test are not included."""
     _dropped: Counter[Dropped] = field(default_factory=Counter)
     _of_vectors: list[Deviation] = field(default_factory=list)
     _of_traces: list[Deviation] = field(default_factory=list)

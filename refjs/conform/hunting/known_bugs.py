@@ -32,7 +32,7 @@ _OF_CONTENTS: Final = re.compile(
     r"|^INFO \.json\.(storage|memory) |^STREAM.PURGE \.json\.purged "
     rf"|^(STREAM.MSG|DIRECT).* ({_MISSING} instead of|instead of {_MISSING})"
 )
-"""Matches the symptoms which say that a stream holds other messages. Any read of the stream can show that."""
+"""Matches the symptoms of a stream that holds more or fewer messages than in refjs, whichever request reveals it."""
 _CONTENTS: Final = ("STREAM.INFO .json.state.messages more", "STREAM.INFO .json.state.messages less")
 
 
@@ -80,8 +80,8 @@ def match(finding: Finding, *, is_shrunk: bool = False) -> KnownBug | None:
     """Return the first known bug that explains a difference, or None if the server is not nats-server.
 
     The bugs that later releases have fixed are tried only for a shrunk trace. They are so many that one of them would
-    match most long traces by chance. For the same reason, only a shrunk trace may show a bug through another request
-    than its entry names.
+    match most long traces by chance. For a shrunk trace, a wrong number of stored messages also matches an entry that
+    names a different request.
     """
     if not finding.nats_release:
         return None

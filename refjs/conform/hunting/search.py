@@ -38,7 +38,7 @@ _RESERVE_MAX: Final = 40.0
 """The fraction of a search's time, and the most seconds, that are left for confirming and shrinking the last traces."""
 _CRASH_SHARE: Final = 0.15
 _CRASH_SECONDS_MIN: Final = 90.0
-"""The fraction of a search's time, and the least seconds, that it may spend on finding the cause of one crash."""
+"""Finding the cause of one crash may take this fraction of the search's time, or this many seconds if that is more."""
 _RANDOM_STEPS: Final = 2
 """The number of random steps for each step of a generated case. Vectors also take time, so this is more than one."""
 _TIMED_AT_FIRST: Final = 64
@@ -123,7 +123,7 @@ class Done(NamedTuple):
     passed: frozenset[str] = frozenset()
     """The response fields whose differences the search looked past."""
     cpu_seconds: float = 0.0
-    """The CPU time of the search process, without that of its servers."""
+    """The CPU time that the search process has used. The servers under test are not included."""
 
 
 Message: TypeAlias = Caught | Fatal | Stopped | Untried | Done | InternalError

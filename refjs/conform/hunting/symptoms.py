@@ -71,7 +71,7 @@ def separate(finding: Finding) -> Iterator[Finding]:
     steps, symptoms = list(finding.trace.steps), {symptom_of(finding)}
     for earlier, mismatch in pairwise((finding.mismatch, *finding.later)):
         step = step_of(finding.trace, earlier.lane)
-        # A step that waits for the server to settle reports the state, and later steps depend on the wait.
+        # If a step that waits for the server to settle differs, the two servers are no longer in the same state.
         is_of_state = _STATE.search(earlier.place) or earlier.lane.startswith(REST)
         if step is None or not has_no_effect(step, finding) or is_of_state:
             return

@@ -32,7 +32,7 @@ _INDEX: Final = re.compile(r"\[(\d+)\]")
 _FIELD: Final = re.compile(r"\[\d+\]\.json\.(?!state|delivered|num_|error|seq|purged|total|message)(\w+)")
 """Matches a top-level field of a response, unless it shows which messages are stored or delivered."""
 _SIDE_EFFECT_MS: Final = 5
-"""An advisory or a republished message counts as this much later than the reply to the request that caused it."""
+"""Added to the time of an advisory or a republished message, so that the reply to its request is reported first."""
 _PULL: Final = "$JS.API.CONSUMER.MSG.NEXT."
 
 

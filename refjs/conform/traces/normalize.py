@@ -46,7 +46,10 @@ def said(observations: Observations, *, restarts: bool = False) -> Observations:
 
 
 def without_tied_heartbeats(observations: Observations) -> Observations:
-    """Drop each heartbeat that another message follows at once. Two timers were due together, and either could win."""
+    """Drop each heartbeat that is immediately followed by another message.
+
+    If a heartbeat and a redelivery are due at the same moment, a correct server may or may not send the heartbeat.
+    """
 
     def is_tied(message: Json, following: Json) -> bool:
         first, second = arrival_of(message), arrival_of(following)

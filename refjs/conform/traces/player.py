@@ -57,6 +57,7 @@ _UNHURRIED: Final = ("$JS.API.CONSUMER.MSG.NEXT.", "$JS.API.CONSUMER.RESET.", "$
 
 _TIMEOUT: Final = 5 * SECOND
 TIMEOUTS: Final = 2
+"""The number of timeouts after which a trace shortens its waits, so that a hung server cannot stall it for minutes."""
 _PATIENCE: Final = 200 * MILLISECOND
 """How long a case with restarts waits for a response to a publish, pull request or ack. There may be no response.
 
@@ -176,7 +177,6 @@ class Player:
         """Whether a publish normally gets a response, so that a longer wait for it rarely delays a batch."""
         self._timeout = _TIMEOUT
         self._timeouts_left = timeouts
-        """After this many timeouts the trace waits only briefly, because a hung server would stall it for minutes."""
         self._awaited = ""
         self.setup = Setup()
         """The trace's current set-up, with its prefix filled in."""
