@@ -1,19 +1,18 @@
-"""Stream and consumer settings, their defaults, and the combinations that the server rejects.
+"""Stream and consumer settings, and their defaults.
 
 Each default in this module is the value that the server applies if the field is missing from the request. Client
 libraries can have different defaults than the server. A limit of 0 or -1 means "unlimited" unless the setting's
-description says otherwise. If a configuration has several errors, the validation functions return the error that
-nats-server reports first.
+description says otherwise.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass, replace
-from itertools import permutations
+from dataclasses import dataclass
+from importlib import import_module
 from typing import Final, Literal, TypeAlias
 
-from refjs.reference.errors import ApiError
 from refjs.reference.subjects import matches
+from refjs.reference.transform import Transform
 
 MILLISECOND: Final = 1_000_000
 SECOND: Final = 1_000 * MILLISECOND
@@ -21,14 +20,50 @@ MINUTE: Final = 60 * SECOND
 
 Retention: TypeAlias = Literal["limits", "interest", "workqueue"]
 Storage: TypeAlias = Literal["file", "memory"]
-AckPolicy: TypeAlias = Literal["none", "all", "explicit"]
+AckPolicy: TypeAlias = Literal["none", "all", "explicit", "flow_control"]
 DeliverPolicy: TypeAlias = Literal["all", "last", "new", "by_start_sequence", "by_start_time", "last_per_subject"]
 PriorityPolicy: TypeAlias = Literal["none", "overflow", "pinned_client", "prioritized"]
 
 
 @dataclass(frozen=True)
+class Source:
+    """The origin of a mirror or source, and the messages to copy from it (STR-MIR-001, STR-SRC-001)."""
+
+    name: str
+    opt_start_seq: int = 0
+    opt_start_time: int | None = None
+    filter_subject: str = ""
+    subject_transforms: tuple[Transform, ...] = ()
+    """The source pattern of each transform is also a filter."""
+
+    def filters(self) -> tuple[str, ...]:
+        """Return the patterns of the subjects to copy."""
+        return tuple(each.src or ">" for each in self.subject_transforms) or (self.filter_subject or ">",)
+
+    def describe(self) -> str:
+        """Return the text that identifies a source: its origin, its filters and its destinations."""
+        destinations = [each.dest or ">" for each in self.subject_transforms] or [">"]
+        return " ".join([self.name, "\f".join(self.filters()), "\f".join(destinations)])
+
+
+@dataclass(frozen=True)
+class Republish(Transform):
+    """The subjects to republish, and where to send them."""
+
+    headers_only: bool = False
+
+
+@dataclass(frozen=True)
+class ConsumerLimits:
+    """The default and highest values that a stream sets for its consumers."""
+
+    inactive_threshold: int = 0
+    max_ack_pending: int = 0
+
+
+@dataclass(frozen=True)
 class StreamConfig:
-    """The settings of a stream (STR-CFG-006 to STR-CFG-029)."""
+    """The settings of a stream."""
 
     name: str = "S"
     retention: Retention = "limits"
@@ -39,7 +74,7 @@ class StreamConfig:
     max_msgs_per_subject: int = -1
     max_msg_size: int = -1
     discard: Literal["old", "new"] = "old"
-    """Whether a full stream removes its oldest messages or rejects new ones."""
+    """Whether a full stream removes its oldest messages or rejects new ones (STR-CFG-013)."""
     discard_new_per_subject: bool = False
     """Whether the stream rejects a new message on a subject that has reached ``max_msgs_per_subject``.
 
@@ -51,55 +86,59 @@ class StreamConfig:
     A duplicate window of 0 selects the default, so deduplication cannot be turned off.
     """
     first_seq: int = 0
-    """The sequence number to assign to the stream's first message, or 0 to start at sequence 1."""
+    """The sequence number to assign to the stream's first message, or 0 to start at 1 (STR-CFG-022)."""
     allow_rollup_hdrs: bool = False
     allow_msg_ttl: bool = False
     deny_delete: bool = False
     deny_purge: bool = False
     sealed: bool = False
 
+    # The further chapters of the guide explain the remaining settings.
+    subjects: tuple[str, ...] = ()
+    """The subjects that a ``Server`` routes to the stream. A lone ``JetStream`` stores every publish."""
+    description: str = ""
+    num_replicas: int = 1
+    no_ack: bool = False
+    max_consumers: int = -1
+    consumer_limits: ConsumerLimits = ConsumerLimits()
+    compression: Literal["none", "s2"] = "none"
+    """Compression changes only what is on the disk, and not the sizes that limits count (STR-CFG-021)."""
+    persist_mode: Literal["default", "async"] = "default"
+    allow_direct: bool = False
+    subject_delete_marker_ttl: int = 0
+    allow_atomic: bool = False
+    allow_batched: bool = False
+    allow_msg_counter: bool = False
+    allow_msg_schedules: bool = False
+    subject_transform: Transform | None = None
+    republish: Republish | None = None
+    mirror: Source | None = None
+    mirror_direct: bool = False
+    sources: tuple[Source, ...] = ()
+
     def window(self) -> int:
-        """Return the duplicate window. The default is two minutes, or ``max_age`` if that is less (STR-CFG-018)."""
-        return self.duplicate_window or min(2 * MINUTE, self.max_age or 2 * MINUTE)
+        """Return the duplicate window. The default is two minutes, or ``max_age`` if that is less (STR-CFG-018).
 
+        A mirror or a stream with sources has no default window.
+        """
+        return self.duplicate_window or (0 if self.origins() else min(2 * MINUTE, self.max_age or 2 * MINUTE))
 
-def check_stream(config: StreamConfig) -> ApiError | None:
-    """Return the error with which the server rejects a stream configuration, or None if it is valid (STR-CFG-041)."""
-    per_subject = config.discard_new_per_subject
-    problems = {
-        "max age needs to be >= 100ms": 0 < config.max_age < 100 * MILLISECOND,
-        "duplicates window can not be larger then max age": 0 < config.max_age < config.window(),
-        "duplicates window needs to be >= 100ms": config.window() < 100 * MILLISECOND,
-        "roll-ups require the purge permission": config.allow_rollup_hdrs and config.deny_purge,
-        "discard new per subject requires discard new policy to be set": per_subject and config.discard != "new",
-        "discard new per subject requires max msgs per subject > 0": per_subject and config.max_msgs_per_subject <= 0,
-    }
-    return next((ApiError(10052, text) for text, applies in problems.items() if applies), None)
+    def origins(self) -> tuple[Source, ...]:
+        """Return the mirror or the sources."""
+        return (self.mirror,) if self.mirror else self.sources
 
+    def captures(self, subject: str) -> bool:
+        """Return whether ``subject`` belongs to the stream."""
+        return any(matches(pattern, subject) for pattern in self.subjects or (">",))
 
-def check_stream_update(old: StreamConfig, new: StreamConfig) -> ApiError | None:
-    """Return the reason why a stream cannot change from ``old`` to ``new``, or None (STR-UPD-003)."""
-    changes_work_queue = (old.retention == "workqueue") != (new.retention == "workqueue")
-    problems = {
-        "stream configuration update can not change storage type": old.storage != new.storage,
-        "stream configuration update can not change retention policy to/from workqueue": changes_work_queue,
-        "stream configuration update can not unseal a sealed stream": old.sealed and not new.sealed,
-        "stream configuration update can not cancel deny message deletes": old.deny_delete and not new.deny_delete,
-        "stream configuration update can not cancel deny purge": old.deny_purge and not new.deny_purge,
-        "message TTL status can not be disabled": old.allow_msg_ttl and not new.allow_msg_ttl,
-    }
-    return check_stream(new) or next((ApiError(10052, text) for text, applies in problems.items() if applies), None)
-
-
-def seal(config: StreamConfig) -> StreamConfig:
-    """Return ``config`` with the settings that the server forces on a sealed stream (STR-UPD-004)."""
-    frozen = replace(config, duplicate_window=config.window(), max_age=0, discard="new")
-    return replace(frozen, deny_delete=True, deny_purge=True, allow_rollup_hdrs=False)
+    def transform(self, subject: str) -> str:
+        """Return the subject under which the stream stores a message (STR-TRF-001)."""
+        return (self.subject_transform.apply(subject) if self.subject_transform else None) or subject
 
 
 @dataclass(frozen=True)
 class ConsumerConfig:
-    """The settings of a durable pull consumer (CON-CFG-004 to CON-CFG-028)."""
+    """The settings of a consumer, which is a durable pull consumer by default."""
 
     deliver_policy: DeliverPolicy = "all"
     opt_start_seq: int = 0
@@ -124,10 +163,30 @@ class ConsumerConfig:
     """
     replay_policy: Literal["instant", "original"] = "instant"
     max_batch: int = 0
-    max_waiting: int = 512
+    max_waiting: int = 0
+    """The maximum number of waiting pull requests. A ``max_waiting`` of 0 selects the default of 512."""
     priority_policy: PriorityPolicy = "none"
-    """With any priority policy other than "none", the model puts all pull requests in a single priority group."""
     priority_timeout: int = 2 * MINUTE
+    priority_groups: tuple[str, ...] | None = None
+    """The groups that pull requests may name, which share one queue. With None, requests need not name a group."""
+
+    # The further chapters of the guide explain the remaining settings.
+    description: str = ""
+    num_replicas: int = 0
+    max_expires: int = 0
+    max_bytes: int = 0
+    headers_only: bool = False
+    pause_until: int | None = None
+    deliver_subject: str = ""
+    """The subject to which a push consumer delivers. A pull consumer has no deliver subject."""
+    deliver_group: str = ""
+    idle_heartbeat: int = 0
+    flow_control: bool = False
+    rate_limit_bps: int = 0
+    durable: bool = True
+    """Whether the request has a ``durable_name``. A consumer without one is ephemeral."""
+    inactive_threshold: int = 0
+    mem_storage: bool = False
 
     def filters(self) -> tuple[str, ...]:
         """Return the filter patterns. An empty result means that the consumer receives every subject."""
@@ -146,47 +205,15 @@ class ConsumerConfig:
             return self.backoff[min(num_delivered, len(self.backoff)) - 1]
         return self.ack_wait or 30 * SECOND
 
-
-def check_consumer(config: ConsumerConfig, retention: Retention) -> ApiError | None:
-    """Return the error with which the server rejects a consumer configuration, or None (CON-CFG-032).
-
-    ``retention`` is the retention policy of the consumer's stream.
-    """
-    # The server accepts a max_deliver that equals the number of backoff values, despite the error text.
-    if 0 < config.max_deliver < len(config.backoff):
-        return ApiError(10116, "max deliver is required to be > length of backoff values")
-    if retention == "workqueue" and config.ack_policy == "none":
-        return ApiError(10084, "consumer in pull mode requires explicit ack policy on workqueue stream")
-    if config.filter_subject and config.filter_subjects:
-        return ApiError(10136, "consumer cannot have both FilterSubject and FilterSubjects specified")
-    if any(matches(outer, inner) for outer, inner in permutations(config.filter_subjects, 2)):
-        return ApiError(10138, "consumer subject filters cannot overlap")
-    return _check_start(config)
+    def waiting_limit(self) -> int:
+        """Return the maximum number of waiting pull requests."""
+        return self.max_waiting if self.max_waiting > 0 else 512
 
 
-def _check_start(config: ConsumerConfig) -> ApiError | None:
-    """Check that the start options fit the deliver policy (CON-CFG-005)."""
-    policy, has_seq, has_time = config.deliver_policy, config.opt_start_seq > 0, config.opt_start_time is not None
-    problems = {
-        "start sequence is not set": policy == "by_start_sequence" and not has_seq,
-        "start time is not set": policy == "by_start_time" and not has_time,
-        "start start sequence is also set": policy == "by_start_time" and has_seq,
-        "start sequence is also set": policy != "by_start_sequence" and has_seq,
-        "start time is also set": policy != "by_start_time" and has_time,
-        "filter subject is not set": policy == "last_per_subject" and not config.filters(),
-    }
-    prefix = f"consumer delivery policy is deliver {policy.replace('_', ' ')}, but optional"
-    return next((ApiError(10094, f"{prefix} {text}") for text, applies in problems.items() if applies), None)
-
-
-def check_consumer_update(old: ConsumerConfig, new: ConsumerConfig) -> ApiError | None:
-    """Return the reason why a consumer cannot change from ``old`` to ``new``, or None (CON-CFG-033)."""
-    changes = {
-        "deliver policy": old.deliver_policy != new.deliver_policy,
-        "start sequence": old.opt_start_seq != new.opt_start_seq,
-        "start time": old.opt_start_time != new.opt_start_time,
-        "ack policy": old.ack_policy != new.ack_policy,
-        "replay policy": old.replay_policy != new.replay_policy,
-        "max waiting": old.max_waiting != new.max_waiting,
-    }
-    return next((ApiError(10012, f"{name} can not be updated") for name, changed in changes.items() if changed), None)
+def __getattr__(name: str) -> object:
+    """Return a validation function, for programs that import it from here as in release 0.3."""
+    if name in ("check_stream", "check_stream_update", "seal"):
+        return getattr(import_module("refjs.reference.stream_validation"), name)
+    if name in ("check_consumer", "check_consumer_update"):
+        return getattr(import_module("refjs.reference.consumer_validation"), name)
+    raise AttributeError(name)

@@ -23,6 +23,7 @@ from dataclasses import dataclass
 from typing import NamedTuple
 
 from refjs.reference.config import MILLISECOND, ConsumerConfig
+from refjs.reference.errors import ApiError, first_error
 from refjs.reference.message import Message
 from refjs.reference.stream import Stream
 
@@ -46,7 +47,7 @@ class Delivery(NamedTuple):
 
 
 class ConsumerInfo(NamedTuple):
-    """The counters that a CONSUMER.INFO response reports (CON-POS-008 to CON-POS-011)."""
+    """The counters that a CONSUMER.INFO response reports (CON-POS-008)."""
 
     delivered: SequencePair
     ack_floor: SequencePair
@@ -70,20 +71,19 @@ def start_position(config: ConsumerConfig, stream: Stream, now: int) -> tuple[li
     """Return the start position of a new consumer, as a list of sequences and a next sequence.
 
     A new consumer first delivers the messages in the returned list, which is empty unless the deliver policy is
-    ``last_per_subject``. The consumer then delivers every matching message from the returned sequence onwards
-    (CON-POS-001 to CON-POS-007).
+    ``last_per_subject``. The consumer then delivers every matching message from the returned sequence onwards.
     """
     first, last = max(stream.first_seq, 1), stream.last_seq
     matching = [message for message in stream.messages if config.accepts(message.subject)]
     match config.deliver_policy:
-        case "all":
+        case "all":  # CON-POS-001
             return [], first
-        case "new":
+        case "new":  # CON-POS-003
             return [], last + 1
         # If the start sequence is beyond the end of the stream, the consumer waits for the stream to reach it.
-        case "by_start_sequence":
+        case "by_start_sequence":  # CON-POS-004, CON-POS-007
             return [], max(config.opt_start_seq, first)
-        case "by_start_time":
+        case "by_start_time":  # CON-POS-005
             time = config.opt_start_time or 0
             later = [message.seq for message in stream.messages if message.timestamp >= time]
             # A start time in the future behaves like deliver policy "new", so the consumer does not wait for the start
@@ -91,12 +91,12 @@ def start_position(config: ConsumerConfig, stream: Stream, now: int) -> tuple[li
             if time > now or not later:
                 return [], last + 1
             return [], max(later[0], matching[0].seq if matching and matching[0].seq < last else 0)
-        case "last":
+        case "last":  # CON-POS-002
             # If the stream's last message was deleted, deliver policy "last" delivers no existing message.
             if config.filters() in ((), (">",)):
                 return [], max(last, first)
             return [], matching[-1].seq if matching else first
-        case "last_per_subject":
+        case "last_per_subject":  # CON-POS-006
             if stream.config.max_msgs_per_subject == 1:
                 return [], first
             newest = {message.subject: message.seq for message in matching}
@@ -118,6 +118,8 @@ class Consumer:
         self.ack_pending: dict[int, AckPending] = {}
         """The unacknowledged messages, by stream sequence."""
         self.redelivery_queue: list[int] = []
+        self.last_requeued = 0
+        """The time when a message last joined the redelivery queue."""
         self.exhausted: set[int] = set()
         self.replaying = config.replay_policy == "original" and bool(self.undelivered())
         self.last_sent: Message | None = None
@@ -205,6 +207,22 @@ class Consumer:
         self.replay_wait_until = min(self.replay_wait_until, end) if self.replay_wait_until > now else end
         return True
 
+    def read_content(self, seq: int) -> Message:
+        """Return the subject, headers and payload that a client receives for a message (CON-DLV-005, CON-CFG-018)."""
+        return self.stream.get(seq).without_payload() if self.config.headers_only else self.stream.get(seq)
+
+    def measure_delivery(self, seq: int) -> int:
+        """Return the size of the next delivery of a message, including its subject and its ack subject."""
+        content, pending = self.read_content(seq), self.ack_pending.get(seq)
+        num_delivered, num_pending = (
+            pending.num_delivered + 1 if pending else 1,
+            len(self.undelivered()) - (not pending),
+        )
+        numbers = f"{num_delivered}.{seq}.{self.delivered.consumer_seq + 1}.{content.timestamp}.{num_pending}"
+        return (
+            len(f"{content.subject}$JS.ACK.{self.stream.config.name}.{self.name}.{numbers}".encode()) + content.size()
+        )
+
     def deliver(self, seq: int, now: int) -> Delivery:
         """Deliver the message that ``next_to_deliver`` chose, and start its ack timer (CON-DLV-003)."""
         if seq not in self.ack_pending:
@@ -243,13 +261,13 @@ class Consumer:
         delivery of a message is valid, even if the message is queued for redelivery (CON-ACK-014) or has reached
         ``max_deliver`` (CON-ACK-016).
         """
-        if self.config.ack_policy == "all":
+        if self.config.ack_policy in ("all", "flow_control"):
             return self._ack_all(seq, consumer_seq)
         if self.config.ack_policy == "none" or not 0 < seq < self.next_seq:  # CON-ACK-003
             return []
         self.exhausted.discard(seq)
         self.finish([seq])
-        return [seq]
+        return [seq]  # CON-RST-003
 
     def _ack_all(self, seq: int, consumer_seq: int) -> list[int]:
         """Acknowledge every message up to ``seq`` that is waiting for an ack (CON-ACK-004).
@@ -293,8 +311,13 @@ class Consumer:
             growth = self.config.wait_after(pending.num_delivered) - self.config.wait_after(1)
             pending.deadline = now + delay + growth
             self._dequeue(seq)
-        elif pending and seq not in self.redelivery_queue:
-            self.redelivery_queue.append(seq)
+        elif pending:
+            self.requeue(seq, now)
+
+    def requeue(self, seq: int, now: int) -> None:
+        """Put an unacknowledged message at the back of the redelivery queue, unless it is already queued."""
+        self.redelivery_queue += [] if seq in self.redelivery_queue else [seq]
+        self.last_requeued = now
 
     def in_progress(self, seq: int, now: int) -> None:
         """Handle ``+WPI`` by restarting the message's ack timer (CON-ACK-007).
@@ -308,6 +331,8 @@ class Consumer:
 
     def timers(self) -> dict[int, int]:
         """Return the deadline of each running ack timer, by stream sequence."""
+        if self.config.ack_policy == "flow_control":  # This policy never redelivers.
+            return {}
         return {seq: pending.deadline for seq, pending in self.ack_pending.items() if seq not in self.redelivery_queue}
 
     def expire_ack_waits(self, now: int) -> None:
@@ -319,7 +344,7 @@ class Consumer:
             if 0 < self.config.max_deliver <= self.ack_pending[seq].num_delivered:
                 self.exhaust(seq)
             else:
-                self.redelivery_queue.append(seq)
+                self.requeue(seq, now)
 
     def exhaust(self, seq: int) -> None:
         """Stop redelivering a message that has reached ``max_deliver`` (CON-ACK-012).
@@ -332,9 +357,10 @@ class Consumer:
     # -- changes to the stream or the consumer ------------------------------------------------------------------
 
     def on_removed(self, seqs: list[int]) -> None:
-        """Forget messages that were removed from the stream (CON-PRG-004).
+        """Forget messages that were removed from the stream (CON-PRG-004, STR-MDEL-005).
 
-        The ack floor moves as if the removed messages had been acknowledged.
+        The ack floor moves as if the removed messages had been acknowledged. No other message is acknowledged, even
+        with ack policy "all" (CON-PRG-007).
         """
         self.initial = [seq for seq in self.initial if seq not in seqs]
         self.exhausted -= set(seqs)
@@ -356,6 +382,16 @@ class Consumer:
         self.config = config
         self.initial = [message.seq for message in self.undelivered() if message.seq in self.initial]
 
+    def check_reset(self, seq: int) -> ApiError | None:
+        """Allow a reset to a sequence only if it is not before the consumer's configured start (CON-RST-002)."""
+        policy, start = self.config.deliver_policy, self.stream.find_seq_at(self.config.opt_start_time or 0)
+        problems = {
+            "below start seq": policy == "by_start_sequence" and seq < self.config.opt_start_seq,
+            "below start time": policy == "by_start_time" and seq < start,
+            "not allowed": policy not in ("all", "by_start_sequence", "by_start_time"),
+        }
+        return first_error(*((seq and applies, 10204, f"invalid reset: {text}") for text, applies in problems.items()))
+
     def reset(self, seq: int) -> None:
         """Forget all deliveries and restart the consumer at stream sequence ``seq`` (CON-RST-001).
 
@@ -375,6 +411,11 @@ class Consumer:
             latest = {message.subject: message.seq for message in self.undelivered()}
             if latest:
                 self.initial, self.next_seq = sorted(latest.values()), self.stream.last_seq + 1
+
+    def recover(self) -> None:
+        """Forget the state that a restart loses. A replay starts again if the consumer still has a backlog."""
+        self.replaying = self.config.replay_policy == "original" and bool(self.undelivered())
+        self.last_sent, self.gap_start, self.replay_wait_until, self.last_requeued = None, None, 0, 0
 
     def _advance_to(self, seq: int) -> None:
         self.next_seq = max(self.next_seq, seq)

@@ -1,28 +1,28 @@
 """Defines the ``JetStream`` class, which combines one stream, its consumers and a clock for use in a REPL.
 
 Each public method of ``JetStream`` corresponds to a client operation. A method first applies the JetStream rules that
-the other modules of this package implement. The method then calls ``_propagate``, which notifies the consumers of
-removed messages and serves the waiting pull requests.
+the other modules of this package implement. The method then calls ``propagate``, which notifies the consumers of
+new and removed messages and serves the waiting pull requests.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from typing import Literal
 
-from refjs.reference import retention
-from refjs.reference.config import (
-    ConsumerConfig,
-    StreamConfig,
-    check_consumer,
-    check_consumer_update,
-    check_stream,
-    check_stream_update,
-    seal,
-)
-from refjs.reference.consumer import Consumer, ConsumerInfo, Delivery
-from refjs.reference.errors import CONSUMER_NOT_FOUND, ApiError
+from refjs.reference import consumer_validation, inactivity, reading, retention, schedules, stream_validation
+from refjs.reference.atomic_batch import AtomicBatches, check_commit
+from refjs.reference.config import ConsumerConfig, StreamConfig
+from refjs.reference.consumer import Consumer, ConsumerInfo, Delivery, SequencePair
+from refjs.reference.errors import CONSUMER_NOT_FOUND, ApiError, first_error
+from refjs.reference.fast_batch import FastBatches, FastReply, FastStep
 from refjs.reference.message import Message
+from refjs.reference.pubsub import FlowRequest, PubSub, Subscription
 from refjs.reference.pull import PullQueue, PullRequest
+from refjs.reference.push import PushQueue
+from refjs.reference.reading import DirectReply, GetRequest
+from refjs.reference.republish import republish
 from refjs.reference.stream import PubAck, Stream, StreamState
 from refjs.reference.subjects import matches
 
@@ -35,37 +35,56 @@ class JetStream:
 
     def __init__(self, config: StreamConfig | None = None, now: int = 0) -> None:
         config = config or StreamConfig()
-        if config.sealed:
-            raise ValueError("stream configuration for create can not be sealed")
-        if error := check_stream(config):
+        if error := stream_validation.check_new_stream(config):
             raise ValueError(error.description)
         self.now = now
-        self.stream = Stream(config)
+        self.stream = Stream(stream_validation.enable_implied(config))
         self.queues: dict[str, PullQueue] = {}
         """Each consumer and its waiting pull requests, keyed by consumer name."""
         self._known: list[int] = []
         """The sequences of the messages that the stream held when the consumers were last notified of removals."""
+        self._new_subjects: list[str] = []
+        """The subjects of the messages that have arrived since the consumers were last served."""
+
+        # The further chapters of the guide explain the remaining attributes.
+        self.pubsub = PubSub()
+        self.atomic_batches = AtomicBatches()
+        self.fast_batches = FastBatches(self._publish_one)
+        self.scheduler = schedules.Scheduler()
+        self.readers: list[Consumer] = []
+        """The consumers through which mirrors and sources copy this stream."""
+        self.identity = ""
+        """A text that distinguishes this stream from a deleted stream with the same name."""
+        self.on_change: Callable[[], None] = lambda: None
 
     def consumers(self) -> list[Consumer]:
-        """Return all consumers."""
-        return [queue.consumer for queue in self.queues.values()]
+        """Return all consumers, including those of mirrors and sources."""
+        return [*(queue.consumer for queue in self.queues.values()), *self.readers]
+
+    def has_interest(self, subject: str) -> bool:
+        """Return whether the retention policy lets the stream store a new message on ``subject``."""
+        return retention.has_interest(self.stream, self.consumers(), subject)
 
     # -- the stream ---------------------------------------------------------------------------------------------
 
     def publish(
         self, subject: str, payload: bytes = b"", headers: Mapping[str, str] | None = None
-    ) -> PubAck | ApiError:
-        """Publish a message, and return the server's reply."""
-        message = Message(self.stream.last_seq + 1, self.now, subject, payload, tuple((headers or {}).items()))
-        has_interest = retention.has_interest(self.stream, self.consumers(), subject)
-        reply = self.stream.publish(message, has_interest=has_interest)
-        if reply == PubAck(message.seq):
-            rollup = message.header("Nats-Rollup").lower()
-            # A rollup affects consumers in the same way as a purge (STR-ROL-004).
-            if rollup == "all" or (rollup == "sub" and has_interest):
-                self.notify_purged(subject if rollup == "sub" else "")
-            self._propagate(woken=[c.name for c in self.consumers() if c.config.accepts(subject)])
-        return reply
+    ) -> PubAck | ApiError | None:
+        """Publish a message, and return the server's reply (STR-PUB-006, STR-PUB-012).
+
+        The result is None if the message joins an open batch, or if the stream has ``no_ack`` (STR-CFG-017).
+        """
+        message = self._build_message(subject, payload, headers)
+        reply = self._publish_atomic(message) if message.header("Nats-Batch-Id") else self._publish_one(message)
+        self.propagate()
+        return None if self.stream.config.no_ack else reply
+
+    def _build_message(self, subject: str, payload: bytes, headers: Mapping[str, str] | None) -> Message:
+        subject = self.stream.config.transform(subject)
+        return Message(self.stream.last_seq + 1, self.now, subject, payload, tuple((headers or {}).items()))
+
+    def _publish_one(self, message: Message) -> PubAck | ApiError:
+        return self.stream.publish(message, has_interest=self.has_interest(message.subject))
 
     def stored(self) -> list[int]:
         """Return the sequences of the stored messages."""
@@ -78,7 +97,7 @@ class JetStream:
     def delete_message(self, seq: int) -> ApiError | None:
         """Delete one message."""
         error = self.stream.delete(seq)
-        self._propagate()
+        self.propagate()
         return error
 
     def purge(self, filter: str = "", seq: int = 0, keep: int = 0) -> int | ApiError:  # noqa: A002 (the API's name)
@@ -86,7 +105,7 @@ class JetStream:
         reply = self.stream.purge(filter, seq, keep)
         if not isinstance(reply, ApiError):
             self.notify_purged(filter)
-            self._propagate()
+            self.propagate()
         return reply
 
     def notify_purged(self, pattern: str) -> None:
@@ -106,60 +125,108 @@ class JetStream:
             elif any(matches(pattern, each) or matches(each, pattern) for each in filters):
                 consumer.on_purged(stream.first_seq)
 
+    def check_update(self, config: StreamConfig) -> ApiError | None:
+        """Return the reason why the stream cannot have these settings, or None."""
+        limits = config.consumer_limits
+        violated = [
+            name
+            for name, queue in sorted(self.queues.items())
+            if 0 < limits.max_ack_pending < consumer_validation.fill_defaults(queue.consumer.config).max_ack_pending
+            or 0 < limits.inactive_threshold < queue.consumer.config.inactive_threshold
+        ]
+        return stream_validation.check_stream_update(self.stream.config, config) or first_error(
+            (violated, 10069, f"change to limits violates consumers: {', '.join(violated)}")
+        )
+
     def update_stream(self, config: StreamConfig) -> ApiError | None:
-        """Replace the stream's settings. A field that ``config`` omits returns to its default (STR-UPD-002)."""
-        old = self.stream.config
-        if error := check_stream_update(old, config):
+        """Replace the stream's settings. A field that ``config`` omits returns to its default (STR-UPD-002).
+
+        Existing consumers keep their settings (STR-UPD-012).
+        """
+        if error := self.check_update(config):
             return error
-        self.stream.update(seal(config) if config.sealed else config, self.now)
+        old, config = self.stream.config, stream_validation.enable_implied(config)
+        self.stream.update(stream_validation.seal(config) if config.sealed else config, self.now)
         self._notify_removed()
         if (old.retention, config.retention) == ("limits", "interest"):
             retention.after_switch_to_interest(self.stream, self.consumers())
-        self._propagate()
+        if not config.allow_atomic:  # STR-CFG-032
+            self.atomic_batches.open.clear()
+        if not config.allow_batched:  # STR-CFG-033
+            self.fast_batches.open.clear()
+        self.propagate()
         return None
 
     # -- consumers ----------------------------------------------------------------------------------------------
 
-    def add_consumer(self, name: str, config: ConsumerConfig | None = None) -> ApiError | None:
-        """Create a consumer, or update the consumer that has this name (CON-API-010)."""
-        config, queue = config or ConsumerConfig(), self.queues.get(name)
-        error = check_consumer(config, self.stream.config.retention)
-        if not error and self.stream.config.retention == "workqueue":
-            others = [consumer for consumer in self.consumers() if consumer.name != name]
-            error = retention.check_work_queue(config, others, is_new=queue is None)
-        if error := error or (check_consumer_update(queue.consumer.config, config) if queue else None):
+    def add_consumer(
+        self, name: str, config: ConsumerConfig | None = None, action: Literal["", "create", "update"] = ""
+    ) -> ApiError | None:
+        """Create a consumer, or update the consumer that has this name. ``action`` allows only one of the two."""
+        config = consumer_validation.inherit_defaults(config or ConsumerConfig(), self.stream.config)
+        if queue := self.queues.get(name):  # Only a pause request changes the pause (CON-CFG-027).
+            config = replace(config, pause_until=queue.consumer.config.pause_until)
+        error = consumer_validation.check_consumer(config, self.stream.config.retention, self.stream.config)
+        if error := error or self._check_existing(name, config, action):
             return error
         if queue is None:
-            self.queues[name] = PullQueue(Consumer(name, config, self.stream, self.now))
+            self._start_consumer(Consumer(name, config, self.stream, self.now)).paused_until = config.pause_until or 0
+            self.propagate()
             return None
-        held = retention.held_for(self.stream, queue.consumer)
+        held, old = retention.held_for(self.stream, queue.consumer), queue.consumer.config
         queue.consumer.update(config)
+        queue.idle_since = self.now
+        if config.deliver_subject != old.deliver_subject:  # CON-PSH-008
+            for seq in sorted(queue.consumer.ack_pending):
+                queue.consumer.requeue(seq, self.now)
         retention.remove_unneeded(self.stream, self.consumers(), held)  # STR-RET-006
         self.fire_timers()  # If the update shortened the ack wait, some ack timers may have expired already.
         return None
+
+    def _start_consumer(self, consumer: Consumer) -> PullQueue:
+        queue = PushQueue(consumer, self.pubsub, self.now) if consumer.config.deliver_subject else PullQueue(consumer)
+        queue.idle_since, self.queues[consumer.name] = self.now, queue
+        return queue
+
+    def _check_existing(self, name: str, config: ConsumerConfig, action: str) -> ApiError | None:
+        """Check a valid configuration against the existing consumers (CON-API-009, CON-API-010).
+
+        The consumers of mirrors and sources do not count (STR-RET-009, CON-SRC-004).
+        """
+        others = [queue.consumer for other, queue in self.queues.items() if other != name]
+        limit, fill = self.stream.config.max_consumers, consumer_validation.fill_defaults
+        old = self.queues[name].consumer.config if name in self.queues else None
+        error = first_error(
+            (not old and action == "update", 10149, "consumer does not exist"),
+            (not old and len(others) >= (limit if limit > 0 else 1000), 10026, "maximum consumers limit reached"),
+            (old and action == "create" and fill(old) != fill(config), 10148, "consumer already exists"),
+        )  # CON-CFG-036
+        if not error and self.stream.config.retention == "workqueue":
+            error = retention.check_work_queue(config, others, is_new=old is None)
+        if error or not old:
+            return error
+        is_in_use = old.deliver_subject != config.deliver_subject and self.pubsub.find_receivers(old.deliver_subject)
+        error = consumer_validation.check_consumer_update(old, config)
+        return error or first_error((is_in_use, 10013, "consumer name already in use"))  # CON-CFG-037
 
     def delete_consumer(self, name: str) -> ApiError | None:
         """Delete a consumer, and end its waiting requests (CON-PUL-017)."""
         queue = self.queues.pop(name, None)
         if queue is None:
             return CONSUMER_NOT_FOUND
-        for request in list(queue.requests):
-            queue.end(request, "409 Consumer Deleted")
+        queue.end_all("409 Consumer Deleted")
         retention.after_consumer_deleted(self.stream, self.consumers())
-        self._propagate()
+        self.propagate()
         return None
 
     def reset_consumer(self, name: str, seq: int = 0) -> None:
-        """Reset an existing consumer to stream sequence ``seq``.
-
-        The model does not check the restrictions that the server places on a consumer reset (CON-RST-002).
-        """
+        """Reset an existing consumer to stream sequence ``seq``. ``Consumer.check_reset`` says if a server allows it."""
         queue = self.queues[name]
         held = retention.held_for(self.stream, queue.consumer)
         queue.consumer.reset(seq)
         retention.remove_unneeded(self.stream, self.consumers(), held)
-        self._propagate()
-        if queue.requests and not queue.paused_until:
+        self.propagate()
+        if queue.has_client() and not queue.paused_until:
             queue.consumer.skip_unmatched()
 
     def pause_consumer(self, name: str, until: int) -> ApiError | None:
@@ -168,16 +235,29 @@ class JetStream:
         if queue is None:
             return CONSUMER_NOT_FOUND
         before = queue.consumer.undelivered()
-        queue.pause(until if until > self.now else 0, self.now)
+        if (until or None) != queue.consumer.config.pause_until:
+            queue.consumer.config, queue.idle_since = (
+                replace(queue.consumer.config, pause_until=until or None),
+                self.now,
+            )
+        queue.pause(until if until > self.now else 0, self.now)  # CON-PAU-004
         self._ack_on_delivery(queue.consumer, before)
+        self.on_change()
         return None
 
-    def unpin(self, name: str) -> None:
-        """Unpin the pinned client of an existing consumer (CON-PRI-004)."""
-        queue = self.queues[name]
+    def unpin(self, name: str, group: str | None = None) -> ApiError | None:
+        """Unpin the pinned client of a consumer (CON-PRI-004). If a group is given, it must exist (CON-PRI-005)."""
+        if group is not None and not consumer_validation.is_group_name(group):
+            return ApiError(*consumer_validation.INVALID_GROUP)
+        if not (queue := self.queues.get(name)):
+            return CONSUMER_NOT_FOUND
+        if group is not None and group not in (queue.consumer.config.priority_groups or ()):
+            return ApiError(10160, "Provided priority group does not exist for this consumer")
         before = queue.consumer.undelivered()
         queue.unpin(self.now)
         self._ack_on_delivery(queue.consumer, before)
+        self.on_change()
+        return None
 
     def consumer_info(self, name: str) -> ConsumerInfo | ApiError:
         """Return the counters that a CONSUMER.INFO response reports."""
@@ -189,30 +269,37 @@ class JetStream:
         return self.send(name, PullRequest(batch, expires, no_wait))
 
     def send(self, name: str, request: PullRequest) -> PullRequest:
-        """Send a ``PullRequest`` object, which can also set the fields for priority groups."""
+        """Send a ``PullRequest`` object, which can also set a byte limit, heartbeats and a priority."""
         queue = self.queues.get(name)
         if queue is None:
             request.status = "503"  # No responders (CON-PUL-016).
             return request
         before = queue.consumer.undelivered()
+        queue.idle_since = self.now
         queue.add(request, self.now)
-        # A request with a wrong pin ID waits until the server has found a message for it.
-        has_waited = request in queue.requests or request.status == "423 Nats-Wrong-Pin-Id"
-        if has_waited and not queue.paused_until:
+        # The server sends these two statuses only after it has found a message for the request.
+        was_dismissed = request.status in ("423 Nats-Wrong-Pin-Id", "409 Message Size Exceeds MaxBytes")
+        if (request in queue.requests or was_dismissed) and not queue.paused_until:
             queue.consumer.skip_unmatched()
         self._ack_on_delivery(queue.consumer, before)
-        self._propagate()
+        self.propagate()
         return request
+
+    def abandon(self, request: PullRequest) -> None:
+        """Unsubscribe from the inbox of a pull request, which removes it from the queue (CON-PUL-013, CON-PUL-018)."""
+        for queue in self.queues.values():
+            if request in queue.requests:
+                queue.end(request, "")
 
     # -- acknowledgement ----------------------------------------------------------------------------------------
 
     def ack(self, delivery: Delivery) -> None:
         """Acknowledge a delivery (``+ACK``)."""
-        if queue := self.queues.get(delivery.consumer):
+        if queue := self._receive_ack(delivery):
             was_full = queue.consumer.is_full()
             seqs = queue.consumer.ack(delivery.stream_seq, delivery.consumer_seq)
             retention.after_ack(self.stream, self.consumers(), seqs)
-            self._propagate(woken=[delivery.consumer] if was_full and seqs else [])
+            self.propagate(woken=[delivery.consumer] if was_full and seqs else [])
 
     def term(self, delivery: Delivery) -> None:
         """Terminate a delivery (``+TERM``), which acts like an ack except that a server also sends an advisory.
@@ -223,16 +310,115 @@ class JetStream:
 
     def nak(self, delivery: Delivery, delay: int = 0) -> None:
         """Request a redelivery (``-NAK``). The server ignores a nak at or below the ack floor (CON-ACK-005)."""
-        if queue := self.queues.get(delivery.consumer):
+        if queue := self._receive_ack(delivery):
             consumer = queue.consumer
             if consumer.ack_floor.consumer_seq < delivery.consumer_seq <= consumer.delivered.consumer_seq + 1:
                 consumer.nak(delivery.stream_seq, delay, self.now)
-                self._propagate(woken=[] if delay else [delivery.consumer])
+                self.propagate(woken=[] if delay else [delivery.consumer])
 
     def in_progress(self, delivery: Delivery) -> None:
         """Request more time to process a delivery (``+WPI``)."""
-        if queue := self.queues.get(delivery.consumer):
+        if queue := self._receive_ack(delivery):
             queue.consumer.in_progress(delivery.stream_seq, self.now)
+
+    def ack_next(self, delivery: Delivery, request: PullRequest) -> PullRequest:
+        """Acknowledge a delivery and send a pull request in one message (``+NXT``, CON-ACK-009)."""
+        self.ack(delivery)
+        return self.send(delivery.consumer, request)
+
+    def _receive_ack(self, delivery: Delivery) -> PullQueue | None:
+        """Return the consumer that handles any kind of ack for ``delivery``, or None (CON-ACK-001)."""
+        queue = self.queues.get(delivery.consumer)
+        if queue is None or queue.consumer.config.ack_policy not in ("explicit", "all"):
+            return None
+        queue.idle_since = self.now
+        return queue
+
+    # -- further chapters ---------------------------------------------------------------------------------------
+
+    def subscribe(self, subject: str, queue: str = "") -> Subscription:
+        """Subscribe to a deliver subject or to republished messages."""
+        self.pubsub.subscriptions.append(subscription := Subscription(subject, queue))
+        self.propagate()
+        return subscription
+
+    def unsubscribe(self, subscription: Subscription) -> None:
+        """End a subscription."""
+        self.pubsub.subscriptions.remove(subscription)
+        self.propagate()
+
+    def answer_flow_control(self, request: FlowRequest, last: SequencePair | None = None) -> None:
+        """Reply to a flow control request. Under the ack policy ``flow_control``, ``last`` acknowledges messages."""
+        if isinstance(queue := self.queues.get(request.consumer), PushQueue):
+            retention.after_ack(self.stream, self.consumers(), queue.confirm(request, last))
+            self.propagate()
+
+    def get_message(self, request: GetRequest) -> Message | ApiError:
+        """Read one stored message with ``STREAM.MSG.GET``."""
+        return reading.get_message(self.stream, request)
+
+    def get_directly(self, request: GetRequest) -> DirectReply:
+        """Read stored messages with a direct get."""
+        return reading.get_directly(self.stream, request)
+
+    def _publish_atomic(self, message: Message) -> PubAck | ApiError | None:
+        """Add a message to its atomic batch, and store the whole batch if the message commits it (STR-BAT-003)."""
+        batch = self.atomic_batches.receive(self.stream, message)
+        if isinstance(batch, ApiError):
+            return batch
+        if not batch:
+            return None
+        batch = [replace(each, timestamp=self.now) for each in batch]
+        if error := check_commit(self.stream, batch):
+            return error
+        for each in batch:
+            self._store_checked(self.stream.rewrite(each) if self.has_interest(each.subject) else each)
+        return PubAck(self.stream.last_seq, batch=message.header("Nats-Batch-Id"), count=len(batch))
+
+    def publish_fast(
+        self, step: FastStep, subject: str, payload: bytes = b"", headers: Mapping[str, str] | None = None
+    ) -> list[FastReply]:
+        """Publish a message of a fast batch, and return the server's replies."""
+        replies = self.fast_batches.receive(self.stream, self._build_message(subject, payload, headers), step)
+        self.propagate()
+        return replies
+
+    def _fire_schedules(self) -> None:
+        for schedule in self.scheduler.take_due(self.now):
+            if schedule in self.stream.messages:  # An earlier firing may have removed it.
+                message = schedules.build_message(schedule, self.stream.messages, self.now)
+                self._store_checked(replace(message, subject=self.stream.config.transform(message.subject)))
+                if schedules.find_ended(message):
+                    self.stream.remove([schedule])
+        self.scheduler.set_timer(self.stream.messages, self.now)
+
+    def _store_checked(self, message: Message) -> None:
+        message = replace(message, seq=self.stream.last_seq + 1)
+        self.stream.store(message, has_interest=self.has_interest(message.subject))
+        self._notify_accepted()
+
+    def remove_reader(self, reader: Consumer) -> None:
+        """Delete the consumer of a mirror or source."""
+        self.readers.remove(reader)
+        retention.after_consumer_deleted(self.stream, self.consumers())
+        self.propagate()
+
+    def recover(self) -> None:
+        """Continue after a restart, with only what the server has written to its disk.
+
+        Messages keep their TTLs (STR-TTL-006). Consumers keep their positions and their unacknowledged messages
+        (CON-POS-012), even if they are ephemeral (CON-POS-013), unless they have ``mem_storage`` (CON-CFG-024).
+        """
+        self.stream.recover()
+        self.atomic_batches.open.clear()
+        self.fast_batches.open.clear()
+        queues, self.queues = self.queues.values(), {}
+        for old in queues:
+            if not old.consumer.config.mem_storage:
+                old.consumer.recover()
+                queue = self._start_consumer(old.consumer)
+                queue.paused_until, queue.pins_issued = old.paused_until, old.pins_issued
+        self.fire_timers()
 
     # -- time ---------------------------------------------------------------------------------------------------
 
@@ -248,27 +434,48 @@ class JetStream:
     def next_deadline(self) -> int | None:
         """Return the time at which the next timer fires, or None if no timer is running."""
         deadlines = [time for queue in self.queues.values() for time in queue.deadlines()]
+        deadlines += [*map(inactivity.find_deadline, self.queues.values()), self.scheduler.timer]
         return min((time for time in [*deadlines, self.stream.next_deadline() or 0] if time > self.now), default=None)
 
     def fire_timers(self) -> None:
         """Fire every timer that is due by ``now``. Messages expire first, and then each consumer's timers fire."""
         self.stream.expire(self.now)
-        for queue in self.queues.values():
+        self._fire_schedules()
+        for name, queue in list(self.queues.items()):
             self._notify_removed()
-            before = queue.consumer.undelivered()
-            queue.on_time(self.now)
-            self._ack_on_delivery(queue.consumer, before)
-        self._propagate()
+            if inactivity.check(queue, self.now):
+                self.delete_consumer(name)
+            elif name in self.queues:
+                before = queue.consumer.undelivered()
+                queue.on_time(self.now)
+                self._ack_on_delivery(queue.consumer, before)
+        self.propagate()
 
     # -- consequences -------------------------------------------------------------------------------------------
 
-    def _propagate(self, woken: list[str] | None = None) -> None:
-        """Notify the consumers of removed messages, and serve their waiting requests."""
-        self._notify_removed()
+    def propagate(self, woken: list[str] | None = None) -> None:
+        """Notify the consumers of new and removed messages, and serve their waiting requests (CON-PRG-008)."""
+        self._notify_accepted()
+        subjects, self._new_subjects = self._new_subjects, []
         for name, queue in self.queues.items():
             before = queue.consumer.undelivered()
-            queue.serve(self.now, woken=name in (woken or []))
+            queue.serve(self.now, woken=name in (woken or []) or any(map(queue.consumer.config.accepts, subjects)))
             self._ack_on_delivery(queue.consumer, before)
+        self.on_change()
+
+    def _notify_accepted(self) -> None:
+        """Handle the consequences of each new message."""
+        accepted, self.stream.accepted = self.stream.accepted, []
+        for each in accepted:
+            self._new_subjects.append(each.message.subject)
+            # A rollup affects consumers in the same way as a purge (STR-ROL-004).
+            if each.rollup == "all" or (each.rollup == "sub" and each.is_stored):
+                self.notify_purged(each.message.subject if each.rollup == "sub" else "")
+            if each.is_stored:
+                republish(self.stream, self.pubsub, each)
+            if each.is_stored and self.stream.config.allow_msg_schedules:
+                self.scheduler.note_stored(each.message, self.stream.messages, self.now)
+        self._notify_removed()
 
     def _ack_on_delivery(self, consumer: Consumer, undelivered_before: list[Message]) -> None:
         """With ``ack_policy="none"``, apply retention to the messages that were just delivered (STR-RET-007)."""

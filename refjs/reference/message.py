@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
-from fractions import Fraction
+from dataclasses import dataclass, replace
+from fnmatch import fnmatchcase
 from typing import Final
 
-from refjs.reference.config import MILLISECOND, MINUTE, SECOND, Storage
+from refjs.reference.config import SECOND, Storage
+from refjs.reference.time_text import parse_duration
 
-_UNITS: Final = {"ns": 1, "us": 1_000, "ms": MILLISECOND, "s": SECOND, "m": MINUTE, "h": 60 * MINUTE}
-_DURATION_PART: Final = r"([0-9]+(?:\.[0-9]+)?)(ns|us|ms|s|m|h)"
+MAX_PAYLOAD: Final = 2**20
+"""The default limit of a server for the size of a message."""
 
 
 @dataclass(frozen=True)
@@ -25,7 +26,7 @@ class Message:
 
     def header(self, name: str) -> str:
         """Return the value of a header, or "" if it is absent. Names are case-sensitive (STR-PUB-005)."""
-        return next((value for key, value in self.headers if key == name), "")
+        return next((value.lstrip(" ") for key, value in self.headers if key == name), "")
 
     def header_block(self) -> bytes:
         """Return the encoded header block that a client sends.
@@ -51,9 +52,30 @@ class Message:
     def ttl(self) -> int:
         """Return the ``Nats-TTL`` duration rounded down to whole seconds, or 0 if there is none (STR-TTL-001)."""
         text = self.header("Nats-TTL")
-        if re.fullmatch(r"[0-9]+", text):
-            return int(text) * SECOND
-        if not re.fullmatch(f"(?:{_DURATION_PART})+", text):
-            return 0
-        total = sum(int(Fraction(number) * _UNITS[unit]) for number, unit in re.findall(_DURATION_PART, text))
-        return total // SECOND * SECOND
+        seconds = int(text) if re.fullmatch(r"[0-9]+", text) else parse_duration(text) // SECOND
+        return seconds * SECOND if seconds * SECOND < 2**63 else 0
+
+    def has_invalid_ttl(self) -> bool:
+        """Return whether ``Nats-TTL`` is neither ``never`` nor a duration of at least a second (STR-TTL-002)."""
+        return bool(self.header("Nats-TTL")) and not self.ttl() and not self.never_expires()
+
+    # -- changed copies -----------------------------------------------------------------------------------------
+
+    def with_headers(self, *added: tuple[str, str]) -> Message:
+        """Return the message with further headers after its own."""
+        return replace(self, headers=(*self.headers, *added))
+
+    def with_header_set(self, name: str, value: str) -> Message:
+        """Return the message with a new value for a header, which is added if it is missing."""
+        if name not in dict(self.headers):
+            return self.with_headers((name, value))
+        return replace(self, headers=tuple((key, value if key == name else old) for key, old in self.headers))
+
+    def without_headers(self, *names: str) -> Message:
+        """Return the message without some headers. A name that ends in ``*`` is a prefix."""
+        kept = (header for header in self.headers if not any(fnmatchcase(header[0], name) for name in names))
+        return replace(self, headers=tuple(kept))
+
+    def without_payload(self) -> Message:
+        """Return the message with only the size of its payload, as the ``headers_only`` settings require."""
+        return replace(self.with_headers(("Nats-Msg-Size", str(len(self.payload)))), payload=b"")

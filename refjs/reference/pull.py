@@ -11,7 +11,9 @@ from __future__ import annotations
 
 from dataclasses import dataclass, field
 
-from refjs.reference.consumer import Consumer, Delivery
+from refjs.reference.consumer import Consumer, Delivery, SequencePair
+from refjs.reference.message import Message
+from refjs.reference.time_text import format_duration
 
 
 @dataclass(eq=False, repr=False)
@@ -35,13 +37,31 @@ class PullRequest:
     messages: list[Delivery] = field(default_factory=list)
     status: str = ""
     """The status message that ended the request, if any."""
+    max_bytes: int = 0
+    idle_heartbeat: int = 0
+    group: str | None = ""
+    """The request's priority group, or None if its body is only a number."""
+    contents: list[Message] = field(default_factory=list)
+    """The subject, headers and payload of each delivery in ``messages`` (CON-PUL-001)."""
+    received_bytes: int = 0
+    heartbeats: list[SequencePair] = field(default_factory=list)
+    """The position that each idle heartbeat has reported."""
+    next_heartbeat: int = 0
 
     def remaining(self) -> int:
         """Return the number of messages that the request still asks for. A batch of 0 counts as 1."""
         return max(self.batch, 1) - len(self.messages)
 
+    def report_unused(self) -> tuple[int, int]:
+        """Return the numbers of messages and bytes that a final status reports as pending (CON-PUL-004)."""
+        return self.batch - len(self.messages), self.max_bytes - self.received_bytes * (self.max_bytes > 0)
+
+    def is_complete(self) -> bool:
+        """Return whether the request has received its whole batch, or exactly its ``max_bytes``."""
+        return not self.remaining() or 0 < self.max_bytes == self.received_bytes
+
     def __repr__(self) -> str:
-        state = self.status or ("waiting" if self.remaining() else "complete")
+        state = self.status or ("complete" if self.is_complete() else "waiting")
         return f"<received {[delivery.stream_seq for delivery in self.messages]}, {state}>"
 
 
@@ -56,13 +76,33 @@ class PullQueue:
         """The ID of the pinned client, or "" if no client is pinned."""
         self.pin_deadline = 0
         self.pins_issued = 0
+        self.idle_since = 0
+        """The start of the time that counts towards ``inactive_threshold``."""
+
+    def has_client(self) -> bool:
+        """Return whether a client is waiting for messages."""
+        return bool(self.requests)
 
     def add(self, request: PullRequest, now: int) -> None:
         """Queue a pull request and deliver any available messages, or reject the request with a status message."""
-        is_too_large = 0 < self.consumer.config.max_batch < request.batch  # The server checks this before the pin.
-        request.status = ("" if is_too_large else self._check_pin(request, now)) or self.check(request)
-        if not request.status:
+        request.status = self._check_fields(request) or self._check_pin(request, now) or self.check(request)
+        if request.status == "409 Exceeded MaxWaiting" and request.idle_heartbeat:
+            request.status = ""  # The server drops the request, and the client notices the missing heartbeats.
+        elif not request.status:
             self.join(request, now)
+
+    def _check_fields(self, request: PullRequest) -> str:
+        """Return the status that rejects a request whatever the consumer's state is, or "" (CON-PUL-015)."""
+        config = self.consumer.config
+        if request.idle_heartbeat > max(request.expires, 0) // 2:
+            return "400 Bad Request - heartbeat value too large"
+        if 0 < config.max_batch < request.batch:
+            return f"409 Exceeded MaxRequestBatch of {config.max_batch}"
+        if 0 < config.max_expires < request.expires:
+            return f"409 Exceeded MaxRequestExpires of {format_duration(config.max_expires)}"
+        if 0 < config.max_bytes < request.max_bytes:
+            return f"409 Exceeded MaxRequestMaxBytes of {config.max_bytes}"
+        return self._check_group(request)
 
     def check(self, request: PullRequest) -> str:
         """Return the status that rejects a new pull request, or "" to accept it.
@@ -71,17 +111,18 @@ class PullQueue:
         """
         config = self.consumer.config
         available = len(self.consumer.undelivered()) + len(self.consumer.redelivery_queue)
-        if 0 < config.max_batch < request.batch:
-            return f"409 Exceeded MaxRequestBatch of {config.max_batch}"
+        if status := self._check_fields(request):
+            return status
         if request.no_wait and 0 < available < sum(other.batch - len(other.messages) for other in self.requests):
             return "408 Requests Pending"
         if request.no_wait and not available and not request.expires:
             return "404 No Messages"
-        return "409 Exceeded MaxWaiting" if len(self.requests) >= config.max_waiting else ""
+        return "409 Exceeded MaxWaiting" if len(self.requests) >= config.waiting_limit() else ""
 
     def join(self, request: PullRequest, now: int) -> None:
         """Put an accepted pull request at the back of the queue, and deliver any available messages."""
         request.deadline = now + request.expires if request.expires else 0
+        request.next_heartbeat = now + request.idle_heartbeat if request.idle_heartbeat > 0 else 0
         self.requests.append(request)
         self.serve(now)
 
@@ -91,7 +132,8 @@ class PullQueue:
         ``woken`` is False if nothing has happened that would make the server look for messages again. ``woken`` affects
         the result only while the consumer is paused (CON-PUL-020) or has a priority policy (CON-DLV-010).
         """
-        expired = [request for request in self.requests if 0 < request.deadline <= now]
+        expired = [request for request in self.requests if request.expires and request.deadline <= now]
+        is_due = bool(expired) or any(0 < request.next_heartbeat <= now for request in self.requests)
         for request in expired:
             self.end(request, "408 Request Timeout")  # CON-PUL-006
         pin_expired = bool(self.pin_id) and self.pin_deadline <= now
@@ -99,51 +141,75 @@ class PullQueue:
             self.pin_id = ""
         if self.paused_until <= now:
             resumed, self.paused_until = self.paused_until > 0, 0
-            self._deliver(now, woken=woken or resumed or pin_expired or bool(expired))
+            self._deliver(now, woken=woken or resumed or pin_expired or is_due)
 
         # A no_wait request keeps waiting if delivery is blocked by max_ack_pending or by the replay policy
         # (CON-PUL-008). The limit does not block a redelivery, even if the priority policy gives it to nobody.
         is_full = self.consumer.is_full() and (self.paused_until > 0 or not self.consumer.redelivery_queue)
-        needs_acks = is_full and not expired and not (woken and self.paused_until)
+        needs_acks = is_full and not is_due and not (woken and self.paused_until)
         blocked = needs_acks or self.consumer.replay_wait_until > now
         for request in list(self.requests):
             # A pull request that has both no_wait and expires waits until its first message arrives.
             if request.no_wait and not blocked and (request.messages or not request.expires):
                 self.end(request, "404 No Messages")
+            elif 0 < request.next_heartbeat <= now:  # CON-PUL-010
+                request.heartbeats.append(self.consumer.delivered)
+                request.next_heartbeat = now + request.idle_heartbeat
 
     def _deliver(self, now: int, *, woken: bool) -> None:
         """Deliver messages one at a time to the waiting pull requests, in round-robin order (CON-PUL-012)."""
         consumer = self.consumer
         while self.requests and (seq := consumer.next_to_deliver(now)) is not None:
-            request = self._choose(now, is_redelivery=seq in consumer.ack_pending)
+            request = self._choose(is_redelivery=seq in consumer.ack_pending)
             if request is None:  # The priority policy excludes every waiting request.
                 if woken and seq in consumer.ack_pending:  # CON-DLV-010
                     consumer.redelivery_queue.append(consumer.redelivery_queue.pop(0))
                 return
-            woken = True
+            woken, size = True, consumer.measure_delivery(seq)
+            if 0 < request.max_bytes < request.received_bytes + size:  # CON-PUL-009
+                self._reject_message(request)
+                continue
+            request.contents.append(self._add_pin(request, consumer.read_content(seq), now))
             request.messages.append(consumer.deliver(seq, now))
+            request.received_bytes += size
+            request.next_heartbeat = now + request.idle_heartbeat if request.next_heartbeat else 0
             self._move_to_back(request)
+            if request.is_complete():  # CON-PUL-005
+                self.end(request, "409 Batch Completed" if request.received_bytes < request.max_bytes else "")
 
     def _move_to_back(self, served: PullRequest) -> None:
-        """Move a pull request that received a message to the back of the queue, or remove it if its batch is full.
+        """Move a pull request that has had its turn to the back of the queue.
 
-        Rule CON-PUL-005 describes this rotation of the queue. Pull requests that the priority policy skipped also move
-        to the back, unless the policy is ``prioritized`` (CON-PRI-008).
+        Pull requests that the priority policy skipped also move to the back, unless the policy is ``prioritized``
+        (CON-PRI-008).
         """
         index = self.requests.index(served)
         skipped, rest = self.requests[:index], self.requests[index + 1 :]
-        self.requests = skipped + rest if self.consumer.config.priority_policy == "prioritized" else rest + skipped
-        if served.remaining():
-            self.requests.append(served)
+        is_ranked = self.consumer.config.priority_policy == "prioritized"
+        self.requests = [*skipped, *rest, served] if is_ranked else [*rest, *skipped, served]
+
+    def _reject_message(self, request: PullRequest) -> None:
+        """End a request for which the next message is too large. The message goes to another request."""
+        was_last = request is self.requests[-1] and self.consumer.config.priority_policy != "prioritized"
+        self._move_to_back(request)
+        self.end(request, "409 Message Size Exceeds MaxBytes")
+        if was_last:  # CON-PRI-009
+            self.requests = self.requests[1:] + self.requests[:1]
 
     def end(self, request: PullRequest, status: str) -> None:
         """Remove a pull request from the queue, and send a status message to its client."""
         self.requests.remove(request)
         request.status = status
 
+    def end_all(self, status: str) -> None:
+        """End every waiting request."""
+        for request in list(self.requests):
+            self.end(request, status)
+
     def deadlines(self) -> list[int]:
         """Return the times at which the consumer's timers fire. The caller must ignore zeros and past times."""
         times = [*self.consumer.timers().values(), *(request.deadline for request in self.requests)]
+        times += [request.next_heartbeat for request in self.requests]
         return [*times, self.consumer.replay_wait_until, self.paused_until, self.pin_deadline if self.pin_id else 0]
 
     def on_time(self, now: int) -> None:
@@ -168,6 +234,21 @@ class PullQueue:
         self.pin_id = ""
         self.serve(now)
 
+    def _check_group(self, request: PullRequest) -> str:
+        """Check that the request's fields suit the priority policy, and return an error status or "" (CON-PRI-001)."""
+        policy, groups = self.consumer.config.priority_policy, self.consumer.config.priority_groups
+        if groups is None or request.group is None:
+            return ""
+        problems = {
+            "Not a Overflow Priority consumer": (request.min_pending or request.min_ack_pending)
+            and policy != "overflow",
+            "Not a Pinned Client Priority consumer": request.id and policy != "pinned_client",
+            "Priority must be between 0 and 9": request.priority not in range(10),
+            "Priority Group missing": groups and not request.group,
+            "Invalid Priority Group": groups and request.group not in groups,
+        }
+        return next((f"400 Bad Request - {text}" for text, applies in problems.items() if applies), "")
+
     def _check_pin(self, request: PullRequest, now: int) -> str:
         """Check the pin ID of a pull request, and return an error status or "" (CON-PRI-003).
 
@@ -180,18 +261,18 @@ class PullQueue:
             self.pin_deadline = now + self.consumer.config.priority_timeout
         return ""
 
-    def _choose(self, now: int, *, is_redelivery: bool) -> PullRequest | None:
+    def _choose(self, *, is_redelivery: bool) -> PullRequest | None:
         """Return the request that receives the next message (CON-PRI-002, CON-PRI-003, CON-PRI-007)."""
         match self.consumer.config.priority_policy:
             case "none":
                 return self.requests[0]
             case "prioritized":
-                return min(self.requests, key=lambda request: request.priority)
+                return min(self.requests, key=lambda request: (request.group is None, request.priority))
             case "overflow":
                 backlog = len(self.consumer.undelivered()) + is_redelivery
                 return next((request for request in self.requests if self._overflows(request, backlog)), None)
             case "pinned_client":
-                return self._choose_pinned(now)
+                return self._choose_pinned()
 
     def _overflows(self, request: PullRequest, backlog: int) -> bool:
         """Return whether a pull request may receive messages under the ``overflow`` priority policy.
@@ -203,18 +284,21 @@ class PullQueue:
             return True
         return 0 < request.min_pending <= backlog or 0 < request.min_ack_pending <= len(self.consumer.ack_pending)
 
-    def _choose_pinned(self, now: int) -> PullRequest | None:
-        """Return the pinned client's first pull request.
-
-        If no client is pinned, the client of the first pull request without a pin ID becomes the pinned client.
-        """
+    def _choose_pinned(self) -> PullRequest | None:
+        """Return the pinned client's first pull request, or the first request without a pin ID if none is pinned."""
         for request in list(self.requests):
             if request.id == self.pin_id:
-                if not self.pin_id:
-                    self.pins_issued += 1
-                    self.pin_id = request.id = f"pin-{self.pins_issued}"
-                    self.pin_deadline = now + self.consumer.config.priority_timeout
                 return request
             if request.id:
                 self.end(request, "423 Nats-Wrong-Pin-Id")
         return None
+
+    def _add_pin(self, request: PullRequest, content: Message, now: int) -> Message:
+        """Under the ``pinned_client`` policy, pin the request's client if none is pinned, and add the pin ID."""
+        if self.consumer.config.priority_policy != "pinned_client":
+            return content
+        if not self.pin_id and request.group is not None:
+            self.pins_issued += 1
+            self.pin_id = request.id = f"pin-{self.pins_issued}"
+            self.pin_deadline = now + self.consumer.config.priority_timeout
+        return content.with_headers(("Nats-Pin-Id", self.pin_id))

@@ -69,7 +69,7 @@ def after_switch_to_interest(stream: Stream, consumers: list[Consumer]) -> None:
 
 def check_work_queue(config: ConsumerConfig, others: list[Consumer], *, is_new: bool) -> ApiError | None:
     """Return the reason why a work queue rejects a new or updated consumer, or None (STR-RET-002)."""
-    if is_new and config.ack_policy != "explicit":
+    if is_new and config.ack_policy not in ("explicit", "flow_control"):
         return ApiError(10098, "workqueue stream requires explicit ack")
     if is_new and config.deliver_policy != "all":
         return ApiError(10101, "consumer must be deliver all on workqueue stream")

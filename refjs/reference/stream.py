@@ -5,15 +5,18 @@ be removed by a stream limit, a rollup, expiry, a purge, a delete request or the
 a sequence number.
 
 This module does not depend on consumers. The ``jetstream`` module notifies the consumers when messages are removed.
+The calls into ``counters``, ``markers`` and ``schedules`` do nothing unless those features are used, and can be skipped
+on a first reading.
 """
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import NamedTuple
 
+from refjs.reference import counters, markers, schedules
 from refjs.reference.config import StreamConfig
-from refjs.reference.errors import SEALED, ApiError
+from refjs.reference.errors import BAD_REQUEST, SEALED, ApiError, first_error
 from refjs.reference.message import Message
 from refjs.reference.subjects import matches
 
@@ -24,6 +27,26 @@ class PubAck:
 
     seq: int
     duplicate: bool = False
+    val: int | None = None
+    """The new total of a counter."""
+    batch: str = ""
+    count: int = 0
+    """The number of messages in the batch that this ack confirms."""
+
+    def __repr__(self) -> str:
+        total = "" if self.val is None else f", val={self.val}"
+        batch = f", batch={self.batch!r}, count={self.count}" if self.batch else ""
+        return f"PubAck(seq={self.seq}, duplicate={self.duplicate}{total}{batch})"
+
+
+class Accepted(NamedTuple):
+    """A message that has taken a sequence, and what the rest of the server needs to know about it."""
+
+    message: Message
+    is_stored: bool
+    rollup: str
+    previous: int
+    """The sequence of the previous message on the same subject, or 0."""
 
 
 class StreamState(NamedTuple):
@@ -49,12 +72,14 @@ class Stream:
         Removing the last message does not lower ``last_seq`` (STR-MDEL-004).
         """
         self.is_new = config.first_seq == 0
-        """A new stream reports ``first_seq`` 0 until its first publish or purge."""
+        """A new stream reports ``first_seq`` 0 until its first publish or purge (STR-CRT-008)."""
         self.last_msg_id = ""
         self.recent: list[Message] = []
         """The accepted messages that have a ``Nats-Msg-Id`` and are inside the duplicate window, including messages
         that were later removed.
         """
+        self.accepted: list[Accepted] = []
+        """The new messages of which the consumers have not been notified yet."""
 
     # -- reading ------------------------------------------------------------------------------------------------
 
@@ -76,6 +101,18 @@ class Stream:
         """Return the messages whose subject matches ``pattern``, oldest first."""
         return [message for message in self.messages if matches(pattern, message.subject)]
 
+    def get(self, seq: int) -> Message:
+        """Return a message that is known to be stored."""
+        return next(message for message in self.messages if message.seq == seq)
+
+    def find_last(self, subject: str) -> Message | None:
+        """Return the newest message on exactly this subject, or None."""
+        return next((message for message in reversed(self.messages) if message.subject == subject), None)
+
+    def find_seq_at(self, time: int) -> int:
+        """Return the first sequence that was stored at or after ``time``, or the next sequence (STR-SEQ-006)."""
+        return next((message.seq for message in self.messages if message.timestamp >= time), self.last_seq + 1)
+
     def state(self) -> StreamState:
         """Return the counters that stream info reports."""
         count = len(self.messages)
@@ -92,51 +129,78 @@ class Stream:
         ``has_interest`` is false if the stream has interest retention and no consumer's filter matches the subject.
         """
         self._forget_old_ids(message.timestamp)
-        if error := self._check_message(message) or self.check_expected_sequences(message):
+        if error := self.check_size(message) or self._check_headers(message):
             return error
-        if original := self.find_duplicate(message.header("Nats-Msg-Id"), message.timestamp):
+        if original := self.find_duplicate(message.header("Nats-Msg-Id"), message.timestamp):  # STR-CTR-003
             return PubAck(original, duplicate=True)
-        if error := self._check_last_msg_id(message) or self._check_rollup(message):
+        error = self._check_last_msg_id(message) or self.check_rollup(message)
+        if error := error or counters.check_missing(self.config, message):
             return error
-
-        # If no consumer has interest, the publish succeeds and uses up a sequence number, but the message is not stored
-        # (STR-SEQ-002).
         if not has_interest:
-            self._take_sequence(message)
-            if message.header("Nats-Rollup").lower() == "all":  # STR-ROL-005
-                self.remove(self.messages)
-            return PubAck(message.seq)
+            return self.store(message, has_interest=False)
 
-        if message.header("Nats-TTL") and not message.ttl() and not message.never_expires():
-            return ApiError(10165, "invalid per-message TTL")
-        if error := self.check_discard_new(message):
+        message = self.rewrite(message)
+        if error := self.check_size(message):  # The size limit also counts what the server has added (STR-CTR-005).
             return error
-        self._take_sequence(message)
-        self.messages = [*self.messages, message]
-        # The per-subject limit is applied before the stream-wide limits (STR-LIM-008).
-        self.enforce_subject_limit(message.subject)
-        self.enforce_stream_limits()
-        self.roll_up(message)
-        return PubAck(message.seq)
+        if message.has_invalid_ttl():
+            return ApiError(10165, "invalid per-message TTL")
+        return self.check_discard_new(message) or self.store(message)
 
-    def _check_message(self, message: Message) -> ApiError | None:
-        """Run the checks that do not depend on the stored messages."""
+    def store(self, message: Message, *, has_interest: bool = True) -> PubAck:
+        """Store a message that has passed all checks, and remove the messages that it displaces.
+
+        If no consumer has interest, the message uses up a sequence number but is not stored (STR-SEQ-002).
+        """
+        rollup, previous = self._read_rollup(message), self.find_last(message.subject)
+        self._take_sequence(message)
+        if has_interest:
+            self.messages = [*self.messages, message]
+            # The per-subject limit is applied before the stream-wide limits (STR-LIM-008).
+            self.enforce_subject_limit(message.subject)
+            self.enforce_stream_limits()
+            if self.config.allow_msg_schedules and (ended := schedules.find_ended(message)):
+                self.remove(self.matching(ended))
+        if has_interest or rollup == "all":  # STR-ROL-005
+            self.roll_up(message)
+        self.accepted = [*self.accepted, Accepted(message, has_interest, rollup, previous.seq if previous else 0)]
+        return PubAck(message.seq, val=counters.read_total(message) if self.config.allow_msg_counter else None)
+
+    def rewrite(self, message: Message) -> Message:
+        """Return a published message as it is stored. Any other headers are stored unchanged (STR-ROL-003)."""
+        if self.config.allow_msg_counter:
+            return counters.add_increment(message, self.find_last(message.subject))
+        return markers.raise_ttl(self.config, schedules.add_rollup(message))
+
+    def check_size(self, message: Message) -> ApiError | None:
+        """Reject a message if the stream is sealed, or if the message is too large."""
         if self.config.sealed:
             return SEALED
-        if 0 < self.config.max_msg_size < message.size():
-            return ApiError(10054, "message size exceeds maximum allowed")
-        if message.header("Nats-Expected-Stream") not in ("", self.config.name):
-            return ApiError(10060, "expected stream does not match")
-        if (message.ttl() or message.never_expires()) and not self.config.allow_msg_ttl:
-            return ApiError(10166, "per-message TTL is disabled")
-        return None
+        return first_error(
+            (0 < self.config.max_msg_size < message.size(), 10054, "message size exceeds maximum allowed"),
+            (len(message.header_block()) >= 2**16, 10097, "header size exceeds maximum allowed of 64k"),
+        )
+
+    def _check_headers(self, message: Message) -> ApiError | None:
+        """Run the checks that come before deduplication (STR-EXP-001, STR-TTL-003, STR-PUB-009, STR-SRC-011)."""
+        config, has_ttl = self.config, message.ttl() or message.never_expires()
+        is_elsewhere = message.header("Nats-Expected-Stream") not in ("", config.name)
+        return (
+            counters.check_increment(config, message)
+            or first_error(
+                (is_elsewhere, 10060, "expected stream does not match"),
+                (has_ttl and not config.allow_msg_ttl, 10166, "per-message TTL is disabled"),
+            )
+            or self.check_expected_sequences(message)
+            or schedules.check(config, self.messages, message)
+            or first_error((message.header("Nats-Stream-Source"), 10227, "message stream source header is not allowed"))
+        )
 
     def check_expected_sequences(self, message: Message) -> ApiError | None:
-        """Check the headers for optimistic concurrency control (STR-EXP-002 to STR-EXP-005).
+        """Check the headers for optimistic concurrency control, starting with the subject's (STR-EXP-005).
 
         ``Nats-Expected-Last-Subject-Sequence`` is compared with the sequence of the newest message that is still stored
-        on the subject. ``Nats-Expected-Last-Sequence`` is compared with the stream's ``last_seq``, even if the message
-        with that sequence has been removed.
+        on the subject (STR-EXP-003, STR-EXP-004). ``Nats-Expected-Last-Sequence`` is compared with the stream's
+        ``last_seq``, even if the message with that sequence has been removed (STR-EXP-002).
         """
         other_subject = message.header("Nats-Expected-Last-Subject-Sequence-Subject")
         if expected := message.header("Nats-Expected-Last-Subject-Sequence"):
@@ -172,8 +236,13 @@ class Stream:
         assert message.seq == self.last_seq + 1
         self.last_seq, self.is_new = message.seq, False
         self.last_msg_id = message.header("Nats-Msg-Id")
-        if self.last_msg_id:
+        if self.last_msg_id:  # STR-DUP-003
             self.recent = [*self.recent, message]
+
+    def skip_to(self, last_seq: int) -> None:
+        """Use up the sequences up to ``last_seq``, as a mirror does for the gaps in its origin."""
+        if last_seq > self.last_seq:
+            self.last_seq, self.is_new = last_seq, False
 
     # -- deduplication ------------------------------------------------------------------------------------------
 
@@ -196,7 +265,7 @@ class Stream:
 
     # -- rollups ------------------------------------------------------------------------------------------------
 
-    def _check_rollup(self, message: Message) -> ApiError | None:
+    def check_rollup(self, message: Message) -> ApiError | None:
         """Check that the stream allows the message's ``Nats-Rollup`` header (STR-ROL-002)."""
         rollup = message.header("Nats-Rollup").lower()
         if rollup and (not self.config.allow_rollup_hdrs or self.config.deny_purge):
@@ -205,31 +274,36 @@ class Stream:
             return ApiError(10111, f'rollup value invalid: "{rollup}"')
         return None
 
+    def _read_rollup(self, message: Message) -> str:
+        """Return the scope of the message's rollup, or "". A copied message can have one that is not allowed here."""
+        return "" if self.check_rollup(message) else message.header("Nats-Rollup").lower()
+
     def roll_up(self, message: Message) -> None:
         """Apply a ``Nats-Rollup`` header by removing earlier messages (STR-ROL-001).
 
         A rollup of "sub" removes the earlier messages on the same subject, and a rollup of "all" removes all earlier
         messages in the stream.
         """
-        if rollup := message.header("Nats-Rollup").lower():
+        if rollup := self._read_rollup(message):
             scope = self.matching(message.subject if rollup == "sub" else ">")
             self.remove([earlier for earlier in scope if earlier.seq < message.seq])
 
     # -- limits -------------------------------------------------------------------------------------------------
 
     def check_discard_new(self, message: Message) -> ApiError | None:
-        """Reject a message that does not fit into a stream with ``discard="new"`` (STR-LIM-004 to STR-LIM-007).
+        """Reject a message that does not fit into a stream with ``discard="new"`` (STR-LIM-004, STR-LIM-005).
 
         If a subject has reached ``max_msgs_per_subject``, a new message replaces the subject's oldest message. A
         message that replaces an older message is accepted even if the stream has reached ``max_msgs``. A message that
-        replaces an older message is also exempt from ``max_bytes`` if it is no larger than the older message.
+        replaces an older message is also exempt from ``max_bytes`` if it is no larger than the older message
+        (STR-LIM-006). Only stored messages count, so any removal makes room (STR-LIM-009).
         """
         config = self.config
         if config.discard != "new":
             return None
         same_subject = self.matching(message.subject)
         replaces = 0 < config.max_msgs_per_subject <= len(same_subject)
-        if replaces and config.discard_new_per_subject and not message.header("Nats-Rollup"):
+        if replaces and config.discard_new_per_subject and not self._read_rollup(message):  # STR-LIM-007
             return ApiError(10077, "maximum messages per subject exceeded")
         if 0 < config.max_msgs <= len(self.messages) and not replaces:
             return ApiError(10077, "maximum messages exceeded")
@@ -257,9 +331,15 @@ class Stream:
                 self.remove(self.messages[:1])
 
     def expires_at(self, message: Message) -> int | None:
-        """Return when ``message`` expires: after ``max_age`` or its own TTL, whichever is shorter (STR-TTL-004)."""
-        lifetimes = [lifetime for lifetime in (self.config.max_age, message.ttl()) if lifetime]
-        return message.timestamp + min(lifetimes) if lifetimes and not message.never_expires() else None
+        """Return when ``message`` expires: after ``max_age`` or its own TTL, whichever is shorter (STR-TTL-004).
+
+        The TTL of a copied message takes effect only after the stream allows TTLs (STR-TTL-007).
+        """
+        honours_ttl = self.config.allow_msg_ttl
+        lifetimes = [lifetime for lifetime in (self.config.max_age, message.ttl() * honours_ttl) if lifetime]
+        return (
+            message.timestamp + min(lifetimes) if lifetimes and not (honours_ttl and message.never_expires()) else None
+        )
 
     def next_deadline(self) -> int | None:
         """Return when the next message expires."""
@@ -268,7 +348,16 @@ class Stream:
     def expire(self, now: int) -> int:
         """Remove the expired messages, whatever the discard policy, and return their number (STR-LIM-010)."""
         self._forget_old_ids(now)
-        return self.remove([message for message in self.messages if (time := self.expires_at(message)) and time <= now])
+        expired = [message for message in self.messages if (time := self.expires_at(message)) and time <= now]
+        for message in sorted(expired, key=lambda message: self.expires_at(message) or 0):
+            if self.remove([message]) and (marker := markers.build_marker(self.config, message, self.messages)):
+                self._store_marker(replace(marker, seq=self.last_seq + 1, timestamp=now), message)
+        return len(expired)
+
+    def _store_marker(self, marker: Message, expired: Message) -> None:
+        self.last_seq, self.messages = marker.seq, [*self.messages, marker]
+        self.enforce_stream_limits()
+        self.accepted = [*self.accepted, Accepted(marker, is_stored=True, rollup="", previous=expired.seq)]
 
     def update(self, config: StreamConfig, now: int) -> int:
         """Apply new settings to the stored messages, and return the number of messages removed (STR-UPD-007).
@@ -288,14 +377,14 @@ class Stream:
     # -- purging and deleting -----------------------------------------------------------------------------------
 
     def purge(self, subject: str = "", seq: int = 0, keep: int = 0) -> int | ApiError:
-        """Remove the messages that match ``subject``, and return their number (STR-PRG-001 to STR-PRG-008).
+        """Remove the messages that match ``subject``, and return their number (STR-PRG-002, STR-PRG-007).
 
-        If ``seq`` is given, the purge keeps the message with that sequence and all later messages. If ``keep`` is
-        given, the purge keeps that number of the newest matching messages.
+        If ``seq`` is given, the purge keeps the message with that sequence and all later messages (STR-PRG-004). If
+        ``keep`` is given, the purge keeps that number of the newest matching messages (STR-PRG-006).
         """
         if seq and keep:
-            return ApiError(10003, "bad request")
-        if self.config.sealed:
+            return BAD_REQUEST  # STR-PRG-001
+        if self.config.sealed:  # STR-PRG-008
             return SEALED
         if self.config.deny_purge:
             return ApiError(10110, "stream purge not permitted")
@@ -307,9 +396,9 @@ class Stream:
         return self.remove(selected[:-keep] if keep else selected)
 
     def delete(self, seq: int) -> ApiError | None:
-        """Remove one message (STR-MDEL-001 to STR-MDEL-004).
+        """Remove one message (STR-MDEL-003). Its sequence is never used again (STR-MDEL-006).
 
-        If the message does not exist, the returned error depends on the stream's storage type.
+        If the message does not exist, the returned error depends on the stream's storage type (STR-MDEL-002).
         """
         if self.config.sealed:
             return SEALED
@@ -322,6 +411,10 @@ class Stream:
         if self.config.storage == "file" and seq < max(self.first_seq, 1):
             return ApiError(10057, "no message found")
         return ApiError(10043, f"sequence {seq} not found")
+
+    def recover(self) -> None:
+        """Rebuild the duplicate window after a restart, from the messages that are still stored (STR-DUP-004)."""
+        self.recent = [message for message in self.messages if message.header("Nats-Msg-Id")]
 
     def remove(self, selected: list[Message]) -> int:
         """Remove the selected messages, and return their number. Every removal goes through this method."""

@@ -6,6 +6,8 @@ one or more tokens, so ``a.>`` matches ``a.b`` and ``a.b.c`` but not ``a``.
 
 from __future__ import annotations
 
+import re
+
 
 def matches(pattern: str, subject: str) -> bool:
     """Return whether ``pattern`` matches ``subject``.
@@ -31,3 +33,24 @@ def overlap(first: str, second: str) -> bool:
         if one != other and "*" not in (one, other):
             return False
     return len(left) == len(right)
+
+
+def is_valid(pattern: str) -> bool:
+    """Return whether no token is empty or contains whitespace, and only the last token is ``>``."""
+    tokens = pattern.split(".")
+    return all(tokens) and ">" not in tokens[:-1] and not re.search(r"[ \t\r\n\f]", pattern)
+
+
+def is_literal(subject: str) -> bool:
+    """Return whether ``subject`` is valid and has no wildcard."""
+    return is_valid(subject) and not {"*", ">"} & set(subject.split("."))
+
+
+def is_reserved(subject: str) -> bool:
+    """Return whether the server would treat a message on ``subject`` as a request to itself."""
+    return bool(re.match(r"\$JS\.(API|ACK|FC|SNAPSHOT|EVENT|[^.]+\.API)(\.|$)|(_R_|_GR_|\$GR)\.", subject))
+
+
+def is_name(name: str) -> bool:
+    """Return whether a stream may have this name."""
+    return bool(re.fullmatch(r"[^ \t\r\n\f.*>/\\]+", name))

@@ -1,0 +1,124 @@
+"""Mirrors and sources, which copy the messages of another stream, called the origin.
+
+A mirror copies one origin and keeps its sequences and timestamps. A stream with sources copies any number of origins,
+and gives each message a new sequence and timestamp (STR-SEQ-005). Both read the origin through a consumer of their own
+(STR-MIR-009). This model copies each message at once, whereas a server does so in the background.
+"""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+from refjs.reference import counters, retention
+from refjs.reference.config import SECOND, ConsumerConfig, Source
+from refjs.reference.consumer import Consumer
+from refjs.reference.jetstream import JetStream
+from refjs.reference.message import Message
+
+
+class Copier:
+    """Copies one origin into ``destination``, in the origin's order (STR-SRC-005)."""
+
+    def __init__(self, source: Source, destination: JetStream) -> None:
+        self.source = source
+        self.destination = destination
+        self.is_mirror = destination.stream.config.mirror is not None
+        self.origin: JetStream | None = None
+        self.consumer: Consumer | None = None
+        self.last_copied = 0
+        """The origin's sequence of the last copied message, after which copying resumes (STR-SRC-007)."""
+        self.copied_from: JetStream | None = None
+
+    def follow(self, origin: JetStream | None) -> None:
+        """Start to read ``origin``, or stop reading if there is no origin (STR-CRT-010)."""
+        if origin is self.origin:
+            return
+        origin = None if origin and _refuses_readers(origin) else origin
+        if self.origin and self.consumer:
+            self.origin.remove_reader(self.consumer)
+        self.origin, self.consumer = origin, None
+        if origin is None:
+            return
+        self.consumer = Consumer(self.source.describe(), self._configure_consumer(origin), origin.stream, origin.now)
+        origin.readers.append(self.consumer)
+        if self.is_mirror:  # STR-MIR-014
+            self.destination.stream.skip_to(self.consumer.delivered.stream_seq)
+
+    def recover(self) -> None:
+        """Continue after a restart, in which a consumer that is not durable is lost."""
+        if self.origin and self.consumer and not self.consumer.config.durable:
+            self.origin.readers.remove(self.consumer)
+            self.origin = self.consumer = None
+
+    def _configure_consumer(self, origin: JetStream) -> ConsumerConfig:
+        """Return the settings of the consumer on the origin.
+
+        The consumer is hidden, unless the origin must keep messages for it (CON-SRC-001, STR-INF-009).
+        """
+        source, is_durable = self.source, origin.stream.config.retention != "limits"
+        config = ConsumerConfig(filter_subjects=source.filters(), durable=is_durable)
+        if self.last_copied and self.copied_from is not origin and not self.is_mirror:
+            return config  # The origin was deleted and created again, so a source starts over (STR-SRC-008).
+        if self.last_copied or source.opt_start_seq:  # The start options apply only at first (STR-SRC-012).
+            start = self.last_copied + 1 if self.last_copied else source.opt_start_seq
+            return replace(config, deliver_policy="by_start_sequence", opt_start_seq=start)
+        if source.opt_start_time is not None:
+            return replace(config, deliver_policy="by_start_time", opt_start_time=source.opt_start_time)
+        return config
+
+    def copy_next(self) -> bool:
+        """Copy one message, and return whether there was one. A rejected message is tried again (STR-SRC-010)."""
+        if not (self.origin and self.consumer and (undelivered := self.consumer.undelivered())):
+            return False
+        original = undelivered[0]
+        if not (copy := self._convert(original, self.origin)) or not self._store(copy):
+            return False
+        self.last_copied, self.copied_from = original.seq, self.origin
+        self.consumer.deliver(original.seq, self.origin.now)
+        retention.after_ack(self.origin.stream, self.origin.consumers(), [original.seq])
+        self.origin.propagate()
+        return True
+
+    def _convert(self, original: Message, origin: JetStream) -> Message | None:
+        """Return the copy of a message, or None if a counter stream cannot use it."""
+        stream = self.destination.stream
+        renamed = (transform.apply(original.subject) for transform in self.source.subject_transforms)
+        subject = stream.config.transform(next(filter(None, renamed), original.subject))
+        copy = replace(original.without_headers("Nats-Expected-*", "Nats-Batch-*"), subject=subject)  # STR-BAT-013
+        if self.is_mirror:  # STR-MIR-004
+            return copy
+        name, _, selection = self.source.describe().partition(" ")  # STR-SRC-003, STR-SRC-004
+        header = f"{name} {original.seq} {selection} {original.subject} {origin.identity}"
+        copy = copy.without_headers("Nats-Stream-Source").with_headers(("Nats-Stream-Source", header))
+        copy = replace(copy, seq=stream.last_seq + 1, timestamp=self.destination.now)
+        if not stream.config.allow_msg_counter:
+            return copy
+        if not origin.stream.config.allow_msg_counter:
+            return None
+        return counters.add_sourced(copy, stream.find_last(subject), name, original.subject)
+
+    def _store(self, copy: Message) -> bool:
+        """Store a copy, and return False if the destination rejects it.
+
+        The origin has already checked the message's headers, so only the limits apply here (STR-SRC-013, STR-MIR-008).
+        """
+        stream, has_interest = self.destination.stream, self.destination.has_interest(copy.subject)
+        if stream.check_size(copy) or stream.check_discard_new(copy):
+            return False
+        # A mirror never deduplicates (STR-DUP-005, STR-MIR-007).
+        if self.is_mirror or not stream.find_duplicate(copy.header("Nats-Msg-Id"), copy.timestamp):
+            stream.skip_to(copy.seq - 1)
+            if copy.seq > stream.last_seq:
+                stream.store(copy, has_interest=has_interest)
+            self.destination.propagate()
+        return True
+
+
+def _refuses_readers(origin: JetStream) -> bool:
+    """Return whether the origin's ``consumer_limits`` rule out the hidden consumer (STR-MIR-015).
+
+    That consumer has an ``inactive_threshold`` of 10 seconds, and cannot have ``max_ack_pending``.
+    """
+    limits = origin.stream.config.consumer_limits
+    is_excluded = limits.max_ack_pending > 0 or 0 < limits.inactive_threshold < 10 * SECOND
+    return is_excluded and origin.stream.config.retention == "limits"
