@@ -16,7 +16,6 @@ from refjs.conform.generator.generate import OPERATIONS, generate
 from refjs.conform.traces.trace import encode
 from refjs.reference import JetStream, StreamConfig
 from tests.search.reference import JUDGE, Comparison
-from tests.search.reference_account import HEADERS
 from tests.support.wire_jetstream import VirtualLink, WireJetStream
 
 TRACES: Final = 4000 if os.environ.get("HYPOTHESIS_PROFILE") == "nightly" else 300
@@ -24,6 +23,8 @@ MUST_BE_REACHED: Final = {
     *("duplicate", "redelivered", "exhausted", "paced", "full"),
     *("10054", "10060", "10070", "10071", "10077", "10100", "10109", "10111", "10116", "10165", "10166"),
     *("404 No Messages", "408 Request Timeout", "408 Requests Pending", "409 Consumer Deleted"),
+    *("batch", "val", "marker", "fired", "copied", "pushed", "republished", "restart", "204 EOB"),
+    *("100 Idle Heartbeat", "409 Message Size Exceeds MaxBytes", "409 Batch Completed"),
 }
 
 
@@ -37,6 +38,10 @@ def enable(*features: str, stream: str = "", consumer: str = "", operations: str
     return dict.fromkeys(names, True)
 
 
+HEADERS: Final = (
+    *("Nats-Msg-Id", "Nats-Expected-Stream", "Nats-Expected-Last-Sequence", "Nats-Expected-Last-Msg-Id"),
+    *("Nats-Expected-Last-Subject-Sequence", "Nats-Expected-Last-Subject-Sequence-Subject", "Nats-Rollup", "Nats-TTL"),
+)
 _PUBLISHING: Final = {Option.CONSUMERS: False, Option.HEADERS: True}
 _CONSUMING: Final = {Option.BOUNDARIES: False, "second stream": False} | enable(
     Option.CONSUMERS, operations="acknowledge"
@@ -53,6 +58,8 @@ FOCUSES: Final[tuple[Mapping[str, bool], ...]] = (
     _CONSUMING | _WAITING | enable(consumer="max_ack_pending", operations="pause_consumer delete_consumer"),
     _CONSUMING | _WAITING | enable(Option.TIME, consumer="replay_policy"),
     _CONSUMING | enable(consumer="deliver_policy filter_subject", operations="purge_stream delete_message"),
+    _CONSUMING | enable("push", "ephemeral", Option.TIME, consumer="idle_heartbeat inactive_threshold"),
+    _PUBLISHING | enable("Nats-TTL", Option.TIME, Option.COPIES, stream="subject_delete_marker_ttl max_age republish"),
 )
 """The features that the traces enable in turn, because a few hundred traces would seldom combine them by chance."""
 

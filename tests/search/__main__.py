@@ -8,39 +8,52 @@ from __future__ import annotations
 import argparse
 import secrets
 import sys
+from collections.abc import Iterator
 from concurrent.futures import Future, ProcessPoolExecutor
+from contextlib import contextmanager
 from importlib import import_module
 from pathlib import Path
 from typing import Final
 
 from refjs.conform.traces import trace
-from refjs.testing.peer import built_nats_server
+from refjs.testing.peer import RealServer, built_nats_server
 from tests.released_server import build_nats_server
 from tests.search import in_process, oracle
 from tests.search.in_process import Outcome
 from tests.search.judge import Judge
+from tests.search.reference_on_server import NAME as ON_SERVER
+from tests.search.reference_on_server import ServerJudge
 
-_IN_PROCESS: Final = ("reference", "simulator", "storage")
+_IN_PROCESS: Final = ("reference", "simulator", "storage", ON_SERVER)
+_WITH_SERVER: Final = ("oracle", ON_SERVER)
 
 
-def _judge(name: str) -> Judge:
-    return import_module(f"tests.search.{name}").JUDGE
+@contextmanager
+def _open_judge(name: str) -> Iterator[Judge]:
+    if name == ON_SERVER:
+        with RealServer(binary=built_nats_server()) as server:
+            yield ServerJudge(server.url).as_judge()
+    else:
+        yield import_module(f"tests.search.{name}").JUDGE
 
 
 def _search(name: str, seed: int, seconds: float, folder: Path) -> Outcome:
-    return in_process.search(_judge(name), seed, seconds, folder)
+    with _open_judge(name) as judge:
+        return in_process.search(judge, seed, seconds, folder)
 
 
 def _search_all(names: list[str], seed: int, seconds: float, folder: Path) -> list[Outcome]:
-    """Run the judges. The oracle gets the machine to itself, because it depends on real time."""
+    """Run the judges. The oracle gets the machine to itself, because it measures real time."""
+    outcomes: list[Outcome] = []
+    if set(names) & set(_WITH_SERVER) and (obstacle := build_nats_server()):
+        outcomes = [Outcome(name, 0, in_process.Pairs(), [obstacle]) for name in names if name in _WITH_SERVER]
+        names = [name for name in names if name not in _WITH_SERVER]
     local = [name for name in names if name in _IN_PROCESS]
-    share = seconds / (bool(local) + ("oracle" in names))
+    share = seconds / (bool(local) + ("oracle" in names) or 1)
     with ProcessPoolExecutor(len(_IN_PROCESS)) as pool:
         running: list[Future[Outcome]] = [pool.submit(_search, name, seed, share, folder) for name in local]
-        outcomes = [each.result() for each in running]
+        outcomes += [each.result() for each in running]
     if "oracle" in names:
-        if obstacle := build_nats_server():
-            return [*outcomes, Outcome("oracle", 0, in_process.Pairs(), [obstacle])]
         outcomes.append(oracle.search(built_nats_server(), seed, share, folder))
     return outcomes
 
@@ -56,7 +69,8 @@ def main() -> int:
     if args.replay is not None:
         if not args.judge or args.judge[0] not in _IN_PROCESS:
             parser.error(f"--replay needs --judge with one of: {', '.join(_IN_PROCESS)}")
-        failure = in_process.decide(_judge(args.judge[0]), trace.read(args.replay), args.seed or 0).failure
+        with _open_judge(args.judge[0]) as judge:
+            failure = in_process.decide(judge, trace.read(args.replay), args.seed or 0).failure
         print(failure or "The trace passes.")
         return int(bool(failure))
     seed = secrets.randbits(32) if args.seed is None else args.seed

@@ -6,88 +6,111 @@ no rule for. If the core refuses such a step, the judge only checks that nothing
 
 from __future__ import annotations
 
-import json
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import Any, Final
 
-from refjs.api_json import consumer_requests, delivery_requests
+from refjs.api_json import consumer_requests
 from refjs.api_json.stream_config_request import STREAM_CONFIG
 from refjs.conform.frames import headers_of, status_of, text_of
-from refjs.conform.generator import clients, consumers, publishes, streams
+from refjs.conform.generator import clients, streams
 from refjs.conform.generator.draft import Option
 from refjs.conform.generator.generate import OPERATIONS
 from refjs.conform.link import TargetError
 from refjs.conform.traces.builder import FULL_INFO
-from refjs.conform.traces.trace import Connect, Disconnect, Restart, Send, Step, Subscribe, Trace, Unsubscribe, Upload
-from refjs.reference import ConsumerConfig, JetStream, PullRequest, StreamConfig
+from refjs.conform.traces.trace import (
+    MARK,
+    Confirm,
+    Connect,
+    Disconnect,
+    Restart,
+    Send,
+    Step,
+    Subscribe,
+    Trace,
+    Unsubscribe,
+    Upload,
+)
+from refjs.reference import SECOND, ConsumerConfig, JetStream, PullRequest, Server, StreamConfig
+from refjs.reference.pubsub import FlowRequest, Subscription
 from refjs.reference.subjects import overlap
 from refjs.types.units import MICROSECOND
 from refjs.wire.client import MsgReceived
 from tests.search.judge import Judge, Verdict
-from tests.search.reference_account import (
-    CONSUMER_ENVELOPE,
-    HEADERS,
-    Account,
-    Fields,
-    Publish,
-    Reply,
-    describe_consumer,
-    describe_stream,
-    read_ack_subject,
-)
+from tests.search.reference_account import CONSUMER_ENVELOPE, Account, Publish, Reply, read_ack_subject
+from tests.search.reference_expiry import PacedServer
 from tests.search.reference_fields import WITHOUT_EFFECT, UnmodelledError, field_types, require
 from tests.search.reference_playback import Playback
+from tests.search.reference_replies import (
+    Fields,
+    describe_consumer,
+    describe_content,
+    describe_received,
+    describe_status,
+    describe_stream,
+)
 
 _LATER_TIMERS: Final = 3
 """The number of timers that the judge lets fire after the trace has ended."""
-_HORIZON: Final = 30 * 24 * 3600 * 10**9
+_HORIZON: Final = 30 * 24 * 3600 * SECOND
 """How far the judge waits for such a timer. The core's periodic timers make a wait of many years take hours."""
+_HORIZON_OF_COPIES: Final = 20 * SECOND
+"""The same for a server with a mirror or a source, which sends a heartbeat every second."""
 _JUST_BEFORE: Final = 100 * MICROSECOND
+_RELEASE: Final = 1_100_000_000
+"""The time within which the core lets an interest stream or a work queue remove a copied message."""
+_RETRY: Final = 75 * SECOND
+"""The time within which the core resumes copying after an origin was missing or a destination was full."""
+_WITH_COUNTS: Final = ("408 Request Timeout", "409 Message Size", "409 Batch Completed", "423 Nats-Wrong")
+"""The statuses that report the unused part of a pull request (CON-PUL-004)."""
 
 
 class DifferenceError(Exception):
-    """The core and the reference differ. ``kind`` names the field, without names or numbers."""
+    """The server and the reference differ. ``kind`` names the field, without names or numbers."""
 
-    def __init__(self, kind: str, subject: str, core: object, reference: object) -> None:
-        super().__init__(f"{kind} of {subject}: the core has {core!r}, and the reference has {reference!r}")
+    def __init__(self, kind: str, subject: str, server: object, reference: object) -> None:
+        super().__init__(
+            f"{kind} of {subject}: the server has {server!r:.900}, and the reference has {reference!r:.900}"
+        )
         self.kind = kind
 
 
-def _compare_fields(kind: str, subject: str, actual: object, expected: object) -> None:
-    """Compare the fields that ``expected`` has. A server omits some fields whose value is zero."""
-    if isinstance(expected, dict) and isinstance(actual, dict):
-        for name, value in expected.items():
-            if actual.get(name) != value:
-                _compare_fields(f"{kind}.{name}", subject, actual.get(name), value)
-    elif actual != expected and (actual is not None or expected):
-        raise DifferenceError(kind, subject, actual, expected)
-
-
 def _is_refusal(replies: Sequence[MsgReceived]) -> bool:
-    """Return whether the only reply is an API error, or a status that rejects a pull request as invalid."""
+    """Return whether the only reply is an API error, or a status that rejects a request as invalid."""
     if len(replies) != 1 or replies[0].reply:
         return False
     status = status_of(replies[0].headers)
-    return status[0] in (400, 503) if status else b'"error":{"code"' in replies[0].payload
+    return status[0] in (400, 412, 503) if status else b'"error":{"code"' in replies[0].payload
+
+
+def _is_read(message: Publish) -> bool:
+    return bool(re.match(r"\$JS\.API\.(DIRECT|\w+\.(INFO|NAMES|LIST|MSG\.GET))", message.subject))
 
 
 class Comparison:
-    """Judges one trace. ``seen`` counts the outcomes and states that were compared."""
+    """Judges one trace on the core. ``seen`` counts the outcomes and states that were compared."""
 
-    def __init__(self, trace: Trace) -> None:
+    def __init__(self, trace: Trace, playback: Playback | None = None, server: type[Server] = PacedServer) -> None:
         self.seen: Counter[str] = Counter()
         self.stopped_by = ""
         """What the reference lacks for the step at which the comparison stopped, if there was such a step."""
+        self.played = 0
+        """The number of steps that the server has received."""
         self._trace = trace
-        self._core = Playback(trace)
-        self._account = Account(self._core.now)
+        self._playback = playback or Playback(trace)
+        self._reference = server(self._playback.now)
+        self._account = Account(self._reference)
         self._judged: list[Step] = []
         self._pulls: dict[str, tuple[Step, PullRequest]] = {}
-        self._compared: dict[str, tuple[int, int, str]] = {}
-        """How far each pull request had got on both sides when it was last compared."""
+        self._subscriptions: dict[str, tuple[Step, Subscription]] = {}
+        self._compared: dict[str, object] = {}
+        """How far each pull request and subscription had got on both sides when it was last compared."""
         self._lanes: set[str] = set()
+        self._copied: dict[object, tuple[object, int, bool]] = {}
+        """The origin and the position of each mirror and source after the previous step, and whether it was stuck."""
+        self._has_late_copies = False
+        """Whether the server has sourced a message later than the reference, and so with another timestamp."""
 
     def decide(self) -> Verdict:
         """Play the trace, and return the first difference."""
@@ -95,14 +118,11 @@ class Comparison:
         try:
             for step in self._trace.steps:
                 where = f"before the step at {step.at} ms"
-                self._pass_timers(self._core.due())
+                self._pass_timers(self._playback.due())
                 where = f"after the step at {step.at} ms"
                 self._play(step)
             where = "after the last step"
-            self._pass_timers(self._core.due())
-            self._compare_state()
-            for _ in range(_LATER_TIMERS):
-                self._pass_timers(min((self._account.next_deadline() or 0) + 1, self._core.now + _HORIZON))
+            self._finish()
         except UnmodelledError as error:
             self.stopped_by = str(error)
         except DifferenceError as error:
@@ -111,134 +131,270 @@ class Comparison:
             failure, kind = f"{error} ({where})", re.sub(r"\d+", "N", str(error))
         return Verdict(Trace(steps=self._judged, end=self._trace.end), failure, kind)
 
+    # -- time ---------------------------------------------------------------------------------------------------
+
     def _pass_timers(self, until: int) -> None:
-        """Compare the state just before and just after each timer of the reference that is due before ``until``."""
-        while (due := self._account.next_deadline()) is not None and due < until:
-            for time in (due - _JUST_BEFORE, due):
-                self._core.wait_until(time)
-                self._compare_state()
+        """Wait until ``until``, and compare the state just before and just after each timer of the reference."""
+        while (due := self._reference.next_deadline()) is not None and due < until:
+            self._playback.wait_until(due - _JUST_BEFORE)
+            self._compare_state()
+            self._playback.wait_until(due)
+            self._settle()
+        self._playback.wait_until(until)
+
+    def _finish(self) -> None:
+        self._pass_timers(self._playback.due())
+        self._compare_state()
+        for _ in range(0 if self._has_late_copies else _LATER_TIMERS):
+            horizon = _HORIZON_OF_COPIES if self._reference.copiers else _HORIZON
+            self._pass_timers(min((self._reference.next_deadline() or 0) + 1, self._playback.now + horizon))
+
+    def _settle(self) -> None:
+        """Wait for the server's mirrors and sources, which copy at once in the reference. Then compare the state."""
+        self._account.advance_to(self._playback.now)
+        if lag := self._find_copying_lag():
+            end = self._playback.now + lag
+            require((self._reference.next_deadline() or end) >= end, "a timer that races with a mirror or source")
+            self._playback.wait_until(end)
+        self._compare_state()
+
+    def _find_copying_lag(self) -> int:
+        lag = 0
+        for key, copier in self._reference.copiers.items():
+            is_stuck = bool(copier.consumer and copier.consumer.undelivered())
+            state = copier.origin, copier.last_copied, is_stuck
+            origin, position, was_stuck = self._copied.get(key, (copier.origin, 0, False))
+            self._copied[key] = state
+            if copier.origin and (origin is not copier.origin or (was_stuck and state != (origin, position, True))):
+                lag = _RETRY
+                is_late = position != copier.last_copied and not copier.is_mirror
+                require(not (is_late and copier.destination.queues), "the timestamp of a late copy")
+                self._has_late_copies |= is_late
+            elif copier.consumer and position != copier.last_copied and copier.consumer.config.durable:
+                lag = max(lag, _RELEASE)
+            self.seen["copied"] += position != copier.last_copied
+        return lag
+
+    # -- steps --------------------------------------------------------------------------------------------------
 
     def _play(self, step: Step) -> None:
+        require(not self._has_late_copies, "the timestamp of a late copy")
         self._check_supported(step)
-        # If a request is waiting, how many copies are stored before its first delivery is a race in nats-server.
-        for messages in self._core.play_next(separately=bool(self._find_waiting())):
-            self._apply(step, messages)
+        self.played += 1
+        if isinstance(step, Restart):
+            self._restart(step)
+            return
+        # If a client is waiting, how many copies are stored before its first delivery is a race in nats-server.
+        queues = [queue for js in self._reference.streams.values() for queue in js.queues.values()]
+        is_racy = bool(self._reference.copiers) or any(queue.has_client() for queue in queues)
+        for messages in self._playback.play_next(separately=is_racy):
+            self._account.advance_to(self._playback.acted)
+            if messages:
+                self._apply(step, messages)
+            elif self._change_interest(step):
+                self._judged.append(step)
+                self._settle()
 
-    def _find_waiting(self) -> list[Step]:
-        """Return the steps whose pull requests are still waiting."""
-        return [step for step, pull in self._pulls.values() if not pull.status and pull.remaining()]
+    def _check_supported(self, step: Step) -> None:
+        """Raise ``UnmodelledError`` if a step changes the server's settings or the protocol."""
+        if isinstance(step, Send | Upload) or step.account or getattr(step, "setup", None):
+            raise UnmodelledError(type(step).__name__)
+        if isinstance(step, Unsubscribe):
+            require(not step.max, "UNSUB with a limit")
+        elif not isinstance(step, Restart | Confirm):
+            require(not step.lane or step.lane not in self._lanes, "a reused inbox")
+            self._lanes.add(step.lane)
+        if isinstance(step, Connect):
+            require(not step.options, "CONNECT options")
+        elif isinstance(step, Subscribe):
+            require(not any(overlap(step.subject, each) for each in ("_INBOX.>", "$JS.API.>", "$JS.ACK.>")), "SUB")
+            groups = {
+                each.queue for _, each in self._subscriptions.values() if each in self._reference.pubsub.subscriptions
+            }
+            require(not step.queue or step.queue not in groups or step.subject.startswith("p"), "a queue group")
+
+    def _change_interest(self, step: Step) -> bool:
+        """Apply a step that subscribes or unsubscribes, and return whether it has an effect in the reference."""
+        if isinstance(step, Subscribe) and not step.subject.startswith("$"):
+            subscription = self._reference.subscribe(step.subject.replace(MARK, self._playback.prefix), step.queue)
+            self._subscriptions[step.lane] = step, subscription
+            return True
+        if not isinstance(step, Unsubscribe | Connect | Disconnect):
+            return False
+        for lane, (owner, receiver) in (self._pulls | self._subscriptions).items():
+            if owner.client == step.client and (lane == step.lane or not isinstance(step, Unsubscribe)):
+                if isinstance(receiver, PullRequest):
+                    self._account.pulls[receiver].abandon(receiver)
+                elif receiver in self._reference.pubsub.subscriptions:
+                    self._reference.unsubscribe(receiver)
+        return True
+
+    def _restart(self, step: Restart) -> None:
+        self._account.advance_to(self._playback.now)
+        self._compare_deliveries()
+        self._pulls.clear()  # A client that has lost its connection does not receive the final status.
+        self._reference.restart(self._playback.restart())
+        self._judged.append(step)
+        self.seen["restart"] += 1
+        self._settle()
 
     def _apply(self, step: Step, messages: Sequence[Publish]) -> None:
-        self._account.advance_to(self._core.now)
-        replies = self._core.received(messages[-1].inbox) if messages else []
         try:
             answers = [self._account.answer(message) for message in messages]
         except UnmodelledError:
             # Only the last copy of a message has a reply, so the earlier copies may have been accepted.
-            if len(messages) > 1 or not _is_refusal(replies):
+            self._await_replies(messages[0].inbox, 1)
+            is_refused = len(messages) == 1 and _is_refusal(self._playback.received(messages[0].inbox))
+            if not is_refused and not _is_read(messages[0]):
                 raise
             answers = [None]
-        if answers and answers[-1] is not None:
+        if answers[-1] is not None:
             if not self._judged or self._judged[-1] is not step:
                 self._judged.append(step)
-            self._compare_reply(step, messages[-1], answers[-1], replies)
-        if any(".INFO." not in message.subject for message in messages):
-            self._compare_state()
+            self._compare_reply(step, messages[-1], answers[-1])
+        if not _is_read(messages[0]):
+            self._settle()
 
-    def _check_supported(self, step: Step) -> None:
-        """Raise ``UnmodelledError`` if a step changes the server, the protocol or the interest in an inbox."""
-        if isinstance(step, Restart | Send | Upload) or step.account:
-            raise UnmodelledError(type(step).__name__)
-        waiting = self._find_waiting()
-        if isinstance(step, Unsubscribe):
-            require(all(getattr(each, "lane", "") != step.lane for each in waiting), "loss of interest")
-            return
-        if isinstance(step, Connect | Disconnect):
-            require(all(each.client != step.client for each in waiting), "loss of interest")
-            require(isinstance(step, Disconnect) or not step.options, "CONNECT options")
-        elif isinstance(step, Subscribe):
-            require(not any(overlap(step.subject, each) for each in ("_INBOX.>", "$JS.API.>", "$JS.ACK.>")), "SUB")
-        require(not step.lane or step.lane not in self._lanes, "a reused inbox")
-        self._lanes.add(step.lane)
+    def _await_replies(self, lane: str, count: int) -> None:
+        """Wait for the replies to a step. The core replies at once."""
 
-    def _compare_reply(self, step: Step, message: Publish, expected: Reply, replies: Sequence[MsgReceived]) -> None:
+    # -- comparisons --------------------------------------------------------------------------------------------
+
+    def _compare_fields(self, kind: str, subject: str, actual: object, expected: object) -> None:
+        """Compare the fields that ``expected`` has. A server omits some fields whose value is zero."""
+        if isinstance(expected, dict) and isinstance(actual, dict):
+            for name, value in expected.items():
+                if actual.get(name) != value:
+                    self._compare_fields(f"{kind}.{name}", subject, actual.get(name), value)
+        elif (
+            kind.endswith("$last_stream")
+            and isinstance(actual, int)
+            and isinstance(expected, int)
+            and actual > expected
+        ):
+            pass  # How far a server has searched past messages that do not match is not specified (CON-PUL-010).
+        elif actual != expected and (actual is not None or expected):
+            raise DifferenceError(kind, subject, actual, expected)
+
+    def _compare_messages(
+        self, kind: str, lane: str, actual: Sequence[MsgReceived], expected: Sequence[Fields]
+    ) -> None:
+        described = [describe_received(each) for each in actual]
+        if len(described) != len(expected):
+            raise DifferenceError(f"{kind}: count", lane, described, expected)
+        for one, other in zip(described, expected, strict=True):
+            self._compare_fields(kind, lane, one, other)
+
+    def _compare_reply(self, step: Step, message: Publish, expected: Reply) -> None:
         if isinstance(expected, PullRequest):
             self._pulls[message.inbox] = step, expected
         elif expected is not None and message.inbox:
             kind = " ".join(["reply to", *re.findall(r"(?<=\.)[A-Z]{3,}(?=\.)", message.subject)])
-            _compare_fields(f"{kind}: count", message.inbox, len(replies), 1)
-            _compare_fields(kind, message.inbox, json.loads(replies[0].payload or b"{}"), expected)
-            self.seen[str((expected.get("error") or {}).get("err_code", "accepted"))] += 1
-            self.seen["duplicate"] += expected.get("duplicate", False)
+            self._await_replies(message.inbox, len(expected))
+            self._compare_messages(kind, message.inbox, self._playback.received(message.inbox), expected)
+            for each in expected:
+                self.seen[str((each.get("error") or {}).get("err_code", each.get("$status", "accepted")))] += 1
+                self.seen.update(name for name in ("duplicate", "batch", "val") if each.get(name))
 
     def _compare_state(self) -> None:
         """Compare everything that a client can observe."""
+        self._account.advance_to(self._playback.now)
         requests: dict[str, Any] = {}
-        for name, js in self._account.streams.items():
+        for name, js in self._reference.streams.items():
             requests[f"STREAM.INFO.{name}"] = dict(FULL_INFO)
             requests |= dict.fromkeys(f"CONSUMER.INFO.{name}.{consumer}" for consumer in js.queues)
-        responses = self._core.inspect(requests)
-        self._account.advance_to(self._core.now)
-        for lane, (_, pull) in self._pulls.items():
-            self._compare_pull(lane, pull)
-        for name, js in self._account.streams.items():
-            _compare_stream(name, js, responses[f"STREAM.INFO.{name}"])
-            for consumer in js.consumers():
+        responses = self._playback.inspect(requests)
+        self._account.advance_to(self._playback.now)
+        self._compare_deliveries()
+        for name, js in self._reference.streams.items():
+            self._compare_stream(name, js, responses[f"STREAM.INFO.{name}"])
+            self.seen.update({"marker" for message in js.stream.messages if message.header("Nats-Marker-Reason")})
+            self.seen.update({"fired" for message in js.stream.messages if message.header("Nats-Scheduler")})
+            for consumer in (queue.consumer for queue in js.queues.values()):
                 info = responses[f"CONSUMER.INFO.{name}.{consumer.name}"]
-                _compare_fields("consumer", consumer.name, info, describe_consumer(js, consumer.name))
+                self._compare_fields("consumer", consumer.name, info, describe_consumer(js, consumer.name))
                 self.seen["exhausted"] += bool(consumer.exhausted)
                 self.seen["paced"] += consumer.replay_wait_until > js.now
                 self.seen["full"] += consumer.is_full()
                 self.seen["redelivered"] += consumer.num_redelivered() > 0
 
-    def _compare_pull(self, lane: str, pull: PullRequest) -> None:
-        received, js = self._core.received(lane), self._account.pulls[pull]
-        progress = len(received), len(pull.messages), pull.status
-        if self._compared.get(lane) == progress:
+    def _compare_stream(self, name: str, js: JetStream, info: Fields) -> None:
+        self._compare_fields("stream", name, info, describe_stream(js))
+        state, stored = info["state"], js.stored()
+        seqs = range(state["first_seq"], state["last_seq"] + 1) if state["messages"] else ()
+        self._compare_fields("stored sequences", name, sorted(set(seqs) - set(state.get("deleted", ()))), stored)
+        subjects = Counter(message.subject for message in js.stream.messages)
+        self._compare_fields(
+            "stored subjects", name, sorted(state.get("subjects", {}).items()), sorted(subjects.items())
+        )
+
+    def _compare_deliveries(self) -> None:
+        for lane, (_, receiver) in (self._pulls | self._subscriptions).items():
+            received = self._playback.received(lane)
+            is_pull = isinstance(receiver, PullRequest)
+            statuses = _list_pull_statuses(receiver) if is_pull else _list_push_statuses(receiver)
+            if self._compared.get(lane) == (progress := (len(received), len(receiver.contents), len(statuses))):
+                continue
+            delivered = [each for each in received if not status_of(each.headers)]
+            deliveries = [read_ack_subject(text_of(each.reply))[1] for each in delivered if each.reply]
+            self._compare_fields("deliveries", lane, deliveries, receiver.messages)
+            self._compare_messages("message", lane, delivered, [describe_content(each) for each in receiver.contents])
+            for actual, content in zip(delivered, receiver.contents, strict=True):
+                self._compare_fields("subject", lane, text_of(actual.subject), content.subject)
+                if actual.reply:
+                    self._compare_fields("timestamp", lane, int(actual.reply.split(b".")[-2]), content.timestamp)
+            self._compare_messages("status", lane, [each for each in received if status_of(each.headers)], statuses)
+            self._note_server_names(receiver, received)
+            self._compared[lane] = progress
+            self.seen.update(each["$status"] for each in statuses)
+            self.seen["pushed" if receiver.messages else "republished"] += not is_pull and bool(delivered)
+
+    def _note_server_names(self, receiver: PullRequest | Subscription, received: Sequence[MsgReceived]) -> None:
+        """Remember the pin IDs and flow control subjects that the server has chosen, for the steps that use them."""
+        if isinstance(receiver, Subscription):
+            subjects = [text_of(each.reply) for each in received if each.reply.startswith(b"$JS.FC.")]
+            requests = [each for each in receiver.controls if isinstance(each, FlowRequest)]
+            self._account.flow_requests.update(zip(subjects, requests, strict=False))
             return
-        self._compared[lane] = progress
-        delivered = [each for each in received if each.reply]
-        deliveries = [read_ack_subject(text_of(each.reply))[1] for each in delivered]
-        _compare_fields("deliveries", lane, deliveries, pull.messages)
-        statuses = ["{} {}".format(*status_of(each.headers) or (0, "")).strip() for each in received if not each.reply]
-        _compare_fields("statuses", lane, statuses, [pull.status] if pull.status else [])
-        self.seen[pull.status] += 1
-        for actual, delivery in zip(delivered, deliveries, strict=True):
-            message = self._account.messages[js, delivery.stream_seq]
+        queues = self._account.pulls[receiver].queues
+        for actual, delivery, content in zip(
+            (m for m in received if m.reply), receiver.messages, receiver.contents, strict=True
+        ):
             for pin in headers_of(actual.headers).get("Nats-Pin-Id", ()):
-                self._account.pins.setdefault(pin, (js.queues.get(delivery.consumer), pull.id))
-            content = text_of(actual.subject), actual.payload, int(actual.reply.split(b".")[-2])
-            _compare_fields("message", lane, content, (message.subject, message.payload, message.timestamp))
+                self._account.pins.setdefault(pin, (queues.get(delivery.consumer), content.header("Nats-Pin-Id")))
 
 
-def _compare_stream(name: str, js: JetStream, info: Fields) -> None:
-    _compare_fields("stream", name, info, describe_stream(js))
-    state, stored = info["state"], js.stored()
-    seqs = range(state["first_seq"], state["last_seq"] + 1) if state["messages"] else ()
-    _compare_fields("stored sequences", name, [seq for seq in seqs if seq not in state.get("deleted", ())], stored)
-    subjects = Counter(message.subject for message in js.stream.messages)
-    _compare_fields("stored subjects", name, sorted(state.get("subjects", {}).items()), sorted(subjects.items()))
+def _describe_heartbeat(consumer_seq: int, stream_seq: int, *, stalled: bool = False) -> Fields:
+    position = {"$last_consumer": consumer_seq, "$last_stream": stream_seq, "$stalled": stalled}
+    return {**describe_status("100 Idle Heartbeat"), **position}
+
+
+def _list_pull_statuses(pull: PullRequest) -> list[Fields]:
+    counts = zip(("Nats-Pending-Messages", "Nats-Pending-Bytes"), pull.report_unused(), strict=True)
+    last = describe_status(pull.status, counts if pull.status.startswith(_WITH_COUNTS) else None)
+    return [*(_describe_heartbeat(*each) for each in pull.heartbeats), *[last] * bool(pull.status)]
+
+
+def _list_push_statuses(subscription: Subscription) -> list[Fields]:
+    flow = describe_status("100 FlowControl Request")
+    return [
+        flow if isinstance(each, FlowRequest) else _describe_heartbeat(*each.last, stalled=each.stalled)
+        for each in subscription.controls
+    ]
 
 
 def _list_unmodelled_features() -> Iterator[str]:
     """Yield the generator's names for the features that the reference has no rule for."""
-    yield from (Option.COPIES, Option.CORE, Option.BACKUP, Option.RESTARTS, Option.ACCOUNTS)
-    yield from ("push", "ephemeral", "pull heartbeats", "republished messages", "advisories", "reads after deletes")
+    yield from (Option.CORE, Option.BACKUP, Option.ACCOUNTS, "advisories")
     tables = (
-        (STREAM_CONFIG, {*field_types(StreamConfig), "subjects"}),
-        (consumer_requests.CONSUMER_CONFIG, {*field_types(ConsumerConfig), *CONSUMER_ENVELOPE} - {"priority_groups"}),
+        (STREAM_CONFIG, {*field_types(StreamConfig)}),
+        (consumer_requests.CONSUMER_CONFIG, {*field_types(ConsumerConfig), *CONSUMER_ENVELOPE}),
         (consumer_requests.CREATE, {"action"}),
-        (delivery_requests.PULL, {*field_types(PullRequest), "group"}),
     )
     for table, known in tables:
-        yield from (f"{table.go_type} {name}" for name in table.fields if name not in {*known, *WITHOUT_EFFECT})
-    yield from (name for name in publishes.HEADERS if name.startswith("Nats-") and name not in HEADERS)
-    operations = (
-        *(publishes.publish_atomic_batch, publishes.publish_fast_batch, publishes.publish_schedule),
-        *(clients.publish_header_block, streams.get_account_info),
-        *(streams.get_message, streams.get_directly, streams.list_streams, streams.ask_cluster),
-        *(consumers.list_consumers, consumers.answer_flow_control, consumers.unsubscribe),
-    )
+        known |= {name for name, values in WITHOUT_EFFECT.items() if any(values)}
+        yield from (f"{table.go_type} {name}" for name in table.fields if name not in known)
+    operations = (clients.publish_header_block, streams.get_account_info, streams.ask_cluster)
     yield from (each.feature for each in OPERATIONS if each.perform in operations)
 
 

@@ -6,15 +6,26 @@ This module does not depend on the server under test. The caller supplies the me
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping
-from dataclasses import asdict
-from typing import Any, Final, NamedTuple, TypeAlias
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
+from typing import Any, Final, NamedTuple, TypeAlias, get_args
 
-from refjs.reference import ApiError, ConsumerConfig, Delivery, JetStream, PullRequest, StreamConfig
-from refjs.reference.message import Message
+from refjs.reference import (
+    ApiError,
+    ConsumerConfig,
+    Delivery,
+    FastStep,
+    GetRequest,
+    JetStream,
+    PullRequest,
+    SequencePair,
+    Server,
+    StreamConfig,
+)
+from refjs.reference.fast_batch import Operation
+from refjs.reference.pubsub import FlowRequest
 from refjs.reference.subjects import matches, overlap
 from refjs.types.time_text import parse_duration
-from tests.search.reference_expiry import PacedStream
 from tests.search.reference_fields import (
     UnmodelledError,
     build_record,
@@ -23,32 +34,26 @@ from tests.search.reference_fields import (
     parse_object,
     require,
 )
-
-HEADERS: Final = (
-    *("Nats-Msg-Id", "Nats-Expected-Stream", "Nats-Expected-Last-Sequence", "Nats-Expected-Last-Msg-Id"),
-    *("Nats-Expected-Last-Subject-Sequence", "Nats-Expected-Last-Subject-Sequence-Subject", "Nats-Rollup", "Nats-TTL"),
+from tests.search.reference_replies import (
+    Fields,
+    describe_ack,
+    describe_consumer,
+    describe_direct,
+    describe_status,
+    describe_stored,
+    describe_stream,
+    respond,
 )
-"""The headers that the reference interprets."""
-CONSUMER_ENVELOPE: Final = ("durable_name", "name", "priority_groups")
+
+CONSUMER_ENVELOPE: Final = ("durable_name", "name")
 """The fields of a consumer's configuration that ``Account`` handles in place of the reference."""
-_GROUP: Final = "g"
-"""The name of the reference's only priority group."""
-_GROUP_LISTS: Final = ([_GROUP], [_GROUP, "h"])
-"""The lists of groups that a consumer may have. Only the first group may be used."""
-_READS: Final = (
-    "INFO",
-    "STREAM.NAMES",
-    "STREAM.LIST",
-    "STREAM.MSG.GET.>",
-    "DIRECT.GET.>",
-    "CONSUMER.NAMES.*",
-    "CONSUMER.LIST.*",
-)
+_READS: Final = ("INFO", "STREAM.LIST", "CONSUMER.LIST.*")
 _REQUEST: Final = re.compile(r"\$JS\.API\.((?:[A-Z]+\.)+)([\w-]+)(?:\.([\w-]+))?(?:\.(.+))?", re.ASCII)
+_FAST: Final = re.compile(r".+\.([^.]+)\.(-?\d+)\.(fail|ok)\.(\d+)\.([0-4])\.\$FI")
+_ONLY_IN_REFERENCE: Final = {"deadline", "messages", "status", "contents", "received_bytes", "heartbeats"}
 
-Fields: TypeAlias = Mapping[str, Any]
-Reply: TypeAlias = "Fields | PullRequest | None"
-"""The fields that a response must have, a pull request that collects its messages, or None if a step is skipped."""
+Reply: TypeAlias = "Sequence[Fields] | PullRequest | None"
+"""The fields that each reply must have, a pull request that collects its messages, or None if a step is skipped."""
 
 
 class Publish(NamedTuple):
@@ -69,233 +74,220 @@ class _Request(NamedTuple):
     payload: bytes
 
 
-def _respond(result: object, fields: Fields) -> Fields:
-    return {"error": asdict(result)} if isinstance(result, ApiError) else {"error": None, **fields}
-
-
-def describe_stream(js: JetStream) -> Fields:
-    """Return the fields of a STREAM.INFO response."""
-    subjects = {message.subject for message in js.stream.messages}
-    counts = {"num_subjects": len(subjects), "consumer_count": len(js.queues)}
-    return {"state": js.stream_state()._asdict() | counts}
-
-
-def describe_consumer(js: JetStream, name: str) -> Fields:
-    """Return the fields of a CONSUMER.INFO response."""
-    info = js.consumer_info(name)
-    if isinstance(info, ApiError):
-        return _respond(info, {})
-    positions = {"delivered": info.delivered._asdict(), "ack_floor": info.ack_floor._asdict()}
-    return _respond(info, info._asdict() | positions | {"paused": js.queues[name].paused_until > js.now})
-
-
 class Account:
-    """The streams of one account. Each stream has its own ``JetStream``."""
+    """Translates the requests of one account for a ``Server`` of the reference."""
 
-    def __init__(self, now: int) -> None:
-        self.now = now
-        self.streams: dict[str, JetStream] = {}
+    def __init__(self, server: Server) -> None:
+        self.server = server
         self.pins: dict[str, tuple[object, str]] = {}
         """For each pin ID of the server, the ``PullQueue`` that issued it and the reference's ID for the same pin."""
-        self.messages: dict[tuple[JetStream, int], Message] = {}
-        """Every accepted message, so that a delivery can be checked after the message has been removed."""
+        self.flow_requests: dict[str, FlowRequest] = {}
+        """The reference's flow control request for each reply subject of the server."""
         self.pulls: dict[PullRequest, JetStream] = {}
-        self._subjects: dict[str, list[str]] = {}
+        self._ignored: dict[str, Fields] = {}
+        """The settings of each stream and consumer that the reference does not have."""
 
     def advance_to(self, now: int) -> None:
         """Fire the timers that are due by ``now``."""
-        for js in self.streams.values():
-            js.advance(now - self.now)
-        self.now = now
-
-    def next_deadline(self) -> int | None:
-        """Return the time of the next timer."""
-        return min(filter(None, (js.next_deadline() for js in self.streams.values())), default=None)
+        self.server.advance(now - self.server.now)
 
     def answer(self, message: Publish) -> Reply:
         """Apply ``message``. Raise ``UnmodelledError`` if the reference has no rule for it."""
         subject = message.subject
         if not subject.startswith(("$", "_")):
             return self._publish(message)
+        if subject.startswith("$JS.FC."):
+            return self._answer_flow_control(message)
         if any(matches(f"$JS.API.{pattern}", subject) for pattern in _READS):
             return None
-        require(not message.headers, "headers in a request")
+        require(message.headers.get("Nats-Required-Api-Level", "") in ("", "1"), "the API level of a request")
         if subject.startswith("$JS.ACK."):
             return self._acknowledge(message)
+        if subject == "$JS.API.STREAM.NAMES":
+            return self._list_streams(message.payload)
         found = _REQUEST.fullmatch(subject)
         if found is None or not message.inbox:
             raise UnmodelledError("subject")
         endpoint, stream, consumer, rest = found[1][:-1], found[2], found[3] or "", found[4] or ""
-        require(
-            bool(consumer) == endpoint.startswith("CONSUMER") and (not rest or endpoint == "CONSUMER.CREATE"), "subject"
-        )
-        if endpoint == "STREAM.CREATE":
-            return self._create_stream(stream, parse_object(message.payload))
+        if endpoint in ("STREAM.CREATE", "STREAM.UPDATE") and not consumer:
+            return self._put_stream(stream, parse_object(message.payload), is_new=endpoint == "STREAM.CREATE")
         require(endpoint in _ENDPOINTS, endpoint)
-        if stream not in self.streams:
-            return None
-        return _ENDPOINTS[endpoint](self, _Request(self.streams[stream], consumer, rest, message.payload))
+        names_consumer = endpoint.startswith("CONSUMER") and endpoint != "CONSUMER.NAMES"
+        is_plain = bool(consumer) == names_consumer and not rest
+        require(is_plain or endpoint == "DIRECT.GET" or (consumer and endpoint == "CONSUMER.CREATE"), "subject")
+        js = self.server.streams.get(stream)
+        return js and _ENDPOINTS[endpoint](self, _Request(js, consumer, rest, message.payload))
 
     # -- streams ------------------------------------------------------------------------------------------------
 
     def _publish(self, message: Publish) -> Reply:
-        names = [name for name, each in self._subjects.items() if any(matches(p, message.subject) for p in each)]
-        require(is_pattern(message.subject) and not {"*", ">"} & set(message.subject), "subject syntax")
-        if not names:
+        subject, payload, headers = message.subject, message.payload, message.headers
+        require(is_pattern(subject) and not {"*", ">"} & set(subject.split(".")), "subject syntax")
+        other = headers.get("Nats-Expected-Last-Subject-Sequence-Subject", "").lstrip(" ")
+        require(is_pattern(other or ">"), "subject syntax")
+        [name, *_] = self.server.stream_names(subject) or [""]
+        if name and message.inbox.endswith(".$FI"):
+            replies = self.server.streams[name].publish_fast(_read_step(message.inbox), subject, payload, headers)
+            return [describe_ack(name, each) for each in replies]
+        ack = self.server.publish(subject, payload, headers)
+        if not name:
             return None
-        require(not message.inbox.endswith(".$FI"), "fast batch")
-        for name, value in message.headers.items():
-            require(name in HEADERS or name.endswith("-X") or not name.startswith("Nats-"), name)
-            require(value == value.strip(), "header syntax")
-        require(is_pattern(message.headers.get("Nats-Expected-Last-Subject-Sequence-Subject", ">")), "subject syntax")
-        require(not re.search(r"\d{10}", message.headers.get("Nats-TTL", "")), "the range of a TTL")
-        js = self.streams[names[0]]
-        ack = js.publish(message.subject, message.payload, message.headers)
-        if isinstance(ack, ApiError):
-            return _respond(ack, {})
-        stored = Message(ack.seq, self.now, message.subject, message.payload, tuple(message.headers.items()))
-        self.messages.setdefault((js, ack.seq), stored)
-        return _respond(ack, asdict(ack) | {"stream": names[0]})
+        if ack is None:
+            return [] if self.server.streams[name].stream.config.no_ack else [{"$payload": b""}]
+        return [describe_ack(name, ack)]
 
-    def _read_stream_config(self, name: str, body: dict[str, Any]) -> tuple[StreamConfig, list[str]]:
-        subjects = body.pop("subjects", None)
-        require(isinstance(subjects, list) and subjects and all(map(is_pattern, subjects)), "subjects")
-        taken = ["_INBOX.>", *(each for other, own in self._subjects.items() if other != name for each in own)]
-        for position, subject in enumerate(subjects):
-            require(not any(overlap(subject, other) for other in taken + subjects[:position]), "overlapping subjects")
+    def _put_stream(self, name: str, body: dict[str, Any], *, is_new: bool) -> Reply:
         require(body.get("name") == name, "name")
-        return build_record(StreamConfig, body), subjects
-
-    def _create_stream(self, name: str, body: dict[str, Any]) -> Reply:
-        if name in self.streams:
-            return None
-        config, subjects = self._read_stream_config(name, body)
-        try:
-            js = JetStream(config, self.now)
-        except ValueError as error:
-            return {"error": {"description": str(error)}}
-        js.stream = PacedStream(config)
-        self.streams[name], self._subjects[name] = js, subjects
-        return _respond(None, describe_stream(js))
-
-    def _update_stream(self, request: _Request) -> Reply:
-        name = request.js.stream.config.name
-        config, subjects = self._read_stream_config(name, parse_object(request.payload))
-        error = request.js.update_stream(config)
-        if error is None:
-            self._subjects[name] = subjects
-        return _respond(error, {})
+        config = build_record(StreamConfig, body)
+        require(not any(overlap(subject, "_INBOX.>") for subject in config.subjects), "a stream that captures inboxes")
+        if is_new and name in self.server.streams:
+            require(self._ignored[name] == body.get("metadata", {}), "a repeated request with other metadata")
+        result = self.server.add_stream(config) if is_new else self.server.update_stream(config)
+        if isinstance(result, ApiError):
+            return [respond(result, {})]
+        self._ignored[name] = body.get("metadata", {})
+        configs = [js.stream.config for js in self.server.streams.values()]
+        targets = [each.republish.dest for each in configs if each.republish and each.republish.dest]
+        require(not any(map(self.server.stream_names, targets)), "a stream that captures republished messages")
+        return [respond(None, {"config": describe_stream(self.server.streams[name])["config"]})]
 
     def _delete_stream(self, request: _Request) -> Reply:
         require(not request.payload, "a body")
-        js = request.js
-        for consumer in js.queues.values():
-            for waiting in list(consumer.requests):
-                consumer.end(waiting, "409 Consumer Deleted")
-        del self.streams[js.stream.config.name], self._subjects[js.stream.config.name]
-        return _respond(None, {"success": True})
+        return [respond(self.server.delete_stream(request.js.stream.config.name), {"success": True})]
 
     def _get_stream_info(self, request: _Request) -> Reply:
         types = {"deleted_details": bool, "subjects_filter": str, "offset": int}
         convert_fields(parse_object(request.payload), types)
-        return _respond(None, describe_stream(request.js))
+        return [respond(None, describe_stream(request.js))]
+
+    def _list_streams(self, payload: bytes) -> Reply:
+        fields = convert_fields(parse_object(payload), {"subject": str, "offset": int})
+        names = self.server.stream_names(fields.get("subject", ""))
+        return [respond(None, {"streams": names[max(fields.get("offset", 0), 0) :]})]
 
     def _purge_stream(self, request: _Request) -> Reply:
         fields = convert_fields(parse_object(request.payload), {"filter": str, "seq": int, "keep": int})
+        require(fields.get("keep", 0) >= 0, "keep")
+        is_mirror = request.js.stream.config.mirror is not None
+        require(not is_mirror or fields.get("seq", 0) <= request.js.stream.last_seq + 1, "a mirror ahead of its origin")
         result = request.js.purge(**fields)
-        return _respond(result, {"purged": result})
+        return [respond(result, {"purged": result})]
 
     def _delete_message(self, request: _Request) -> Reply:
         fields = convert_fields(parse_object(request.payload), {"seq": int})
         require(fields, "no sequence")
-        return _respond(request.js.delete_message(**fields), {"success": True})
+        return [respond(request.js.delete_message(**fields), {"success": True})]
+
+    def _get_message(self, request: _Request) -> Reply:
+        return [describe_stored(request.js.get_message(build_record(GetRequest, parse_object(request.payload))))]
+
+    def _get_directly(self, request: _Request) -> Reply:
+        mirrors = [js.stream.config for js in self.server.streams.values() if js.stream.config.mirror_direct]
+        name = request.js.stream.config.name
+        require(all(each.mirror is None or each.mirror.name != name for each in mirrors), "mirror_direct")
+        body = parse_object(request.payload)
+        if request.consumer:  # The rest of the request's subject selects the last message on that subject.
+            require(set(body) <= {"no_hdr", "max_bytes"}, "a selection in the subject and in the body")
+            body["last_by_subj"] = f"{request.consumer}.{request.rest}".rstrip(".")
+        reply = request.js.get_directly(build_record(GetRequest, body))
+        return [describe_status("503")] if reply.status == "503" else describe_direct(reply)
 
     # -- consumers ----------------------------------------------------------------------------------------------
 
     def _add_consumer(self, request: _Request) -> Reply:
         js, name, body = request.js, request.consumer, parse_object(request.payload)
-        fields, action = body.pop("config", None), body.pop("action", "")
-        require(isinstance(fields, dict) and body == {"stream_name": js.stream.config.name}, "envelope")
-        require(action in ("", "update" if name in js.queues else "create"), "action")
-        durable, named, groups = (fields.pop(each, None) for each in CONSUMER_ENVELOPE)
-        require(durable == name and named in (None, name), "ephemeral consumer")
-        config = build_record(ConsumerConfig, {key: value for key, value in fields.items() if value is not None})
-        require(groups in ((None,) if config.priority_policy == "none" else _GROUP_LISTS), "priority_groups")
+        fields, action, stream = body.pop("config", None), body.pop("action", ""), body.pop("stream_name", "")
+        require(
+            isinstance(fields, dict) and stream == js.stream.config.name and not convert_fields(body, {}), "envelope"
+        )
+        require(action in ("", "create", "update"), "action")
+        durable, named = (fields.pop(each, None) for each in CONSUMER_ENVELOPE)
+        require({durable, named} - {None} == {name}, "name")
+        config = build_record(ConsumerConfig, {"priority_groups": [], **fields, "durable": durable is not None})
+        config = replace(config, priority_groups=config.priority_groups or ())
+        require(config.priority_timeout > 0, "priority_timeout")
         require("priority_timeout" not in fields or config.priority_policy != "none", "priority_timeout")
+        require(not request.rest or (request.rest == config.filter_subject and not config.filter_subjects), "subject")
+        streams = self.server.stream_names(config.deliver_subject) if config.deliver_subject else []
+        require(set(streams) <= {stream}, "a stream that captures deliveries")
+        ignored = {each: fields.get(each) for each in ("metadata", "sample_freq", "priority_timeout")}
         if name in js.queues:
             require(js.queues[name].consumer.config.priority_policy == config.priority_policy, "new priority_policy")
-        require(not request.rest or (request.rest == config.filter_subject and not config.filter_subjects), "subject")
-        return _respond(js.add_consumer(name, config), {"name": name})
+            require(action != "create" or self._ignored[f"{stream}.{name}"] == ignored, "a repeated request")
+        if error := js.add_consumer(name, config, action):
+            return [respond(error, {})]
+        self._ignored[f"{stream}.{name}"] = ignored
+        return [respond(None, {"name": name})]
 
     def _delete_consumer(self, request: _Request) -> Reply:
         require(not request.payload, "a body")
-        return _respond(request.js.delete_consumer(request.consumer), {"success": True})
+        return [respond(request.js.delete_consumer(request.consumer), {"success": True})]
 
     def _get_consumer_info(self, request: _Request) -> Reply:
         require(not request.payload, "a body")
-        return describe_consumer(request.js, request.consumer)
+        return [describe_consumer(request.js, request.consumer)]
+
+    def _list_consumers(self, request: _Request) -> Reply:
+        offset = convert_fields(parse_object(request.payload), {"offset": int}).get("offset", 0)
+        return (
+            None if request.js.readers else [respond(None, {"consumers": sorted(request.js.queues)[max(offset, 0) :]})]
+        )
 
     def _pause_consumer(self, request: _Request) -> Reply:
         until = convert_fields(parse_object(request.payload), {"pause_until": int | None}).get("pause_until", 0)
-        return _respond(request.js.pause_consumer(request.consumer, until), {"paused": until > self.now})
+        return [respond(request.js.pause_consumer(request.consumer, until), {"paused": until > self.server.now})]
 
     def _unpin_client(self, request: _Request) -> Reply:
-        queue = request.js.queues.get(request.consumer)
-        require(queue and queue.consumer.config.priority_policy != "none", "no priority group")
-        require(parse_object(request.payload) == {"group": _GROUP}, "group")
-        request.js.unpin(request.consumer)
-        return _respond(None, {})
+        group = convert_fields(parse_object(request.payload), {"group": str}).get("group")
+        require(group, "group")
+        return [respond(request.js.unpin(request.consumer, group), {})]
 
     def _reset_consumer(self, request: _Request) -> Reply:
-        queue = request.js.queues.get(request.consumer)
-        if queue is None:
+        if request.consumer not in request.js.queues:
             return None
         seq = convert_fields(parse_object(request.payload), {"seq": int}).get("seq", 0)
-        require(not seq or queue.consumer.config.deliver_policy == "all", "the restrictions on a reset")
+        if error := request.js.queues[request.consumer].consumer.check_reset(seq):
+            return [respond(error, {})]
         request.js.reset_consumer(request.consumer, seq)
-        return _respond(None, {})
+        return [respond(None, {})]
 
     def _read_pull(self, request: _Request) -> PullRequest:
         queue, text = request.js.queues.get(request.consumer), request.payload.strip()
-        policy = queue.consumer.config.priority_policy if queue else "none"
-        if not text.startswith(b"{"):
-            require(
-                policy in ("none", "overflow") and re.fullmatch(rb"\d{0,9}|[a-z]+", text),
-                "a pull request that is not JSON",
-            )
-            return PullRequest(int(text) if text.isdigit() else 1)
-        body = parse_object(text)
-        require(body.pop("group", None) == (None if policy == "none" else _GROUP), "group")
-        require(not {"deadline", "messages", "status"} & set(body), "fields that only the reference has")
-        pull = build_record(PullRequest, body)
-        require(policy == "overflow" or not (pull.min_pending or pull.min_ack_pending), "thresholds")
-        require(policy == "pinned_client" or not pull.id, "id")
-        require(pull.priority <= (9 if policy == "prioritized" else 0), "priority")
+        if text.startswith(b"{"):
+            body = parse_object(text)
+            require(not _ONLY_IN_REFERENCE & set(body), "fields that only the reference has")
+            pull = build_record(PullRequest, {"batch": 0, **body})
+            require(min(pull.min_pending, pull.min_ack_pending, pull.idle_heartbeat) >= 0, "a negative threshold")
+        else:
+            require(re.fullmatch(rb"\d{0,9}|[a-z]+", text), "a pull request that is not JSON")
+            pull = PullRequest(int(text) if text.isdigit() else 1, group=None)
         issuer, pin = self.pins.get(pull.id, (None, ""))
         pull.id = pin if issuer is queue and pin else pull.id
+        self.pulls[pull] = request.js
         return pull
 
     def _pull(self, request: _Request) -> Reply:
-        pull = self._read_pull(request)
-        self.pulls[pull] = request.js
-        return request.js.send(request.consumer, pull)
+        queue, pull = request.js.queues.get(request.consumer), self._read_pull(request)
+        before = queue and queue.consumer.delivered
+        request.js.send(request.consumer, pull)
+        # Whether such a request moves a new consumer depends on the requests before it, and no rule says how.
+        has_skipped = queue and not queue.consumer.delivered.consumer_seq and queue.consumer.delivered != before
+        require(not (has_skipped and pull.no_wait and not pull.expires), "a skip without a waiting request")
+        return pull
 
     def _acknowledge(self, message: Publish) -> Reply:
         stream, delivery = read_ack_subject(message.subject)
-        js = self.streams.get(stream)
-        if js is None or delivery.consumer not in js.queues:
-            return None
+        js = self.server.streams.get(stream)
+        queue = js.queues.get(delivery.consumer) if js else None
+        if js is None or queue is None or queue.consumer.config.ack_policy not in ("explicit", "all"):
+            return [describe_status("503")]
         verb, _, argument = message.payload.partition(b" ")
         if verb == b"+NXT":
             require(message.inbox, "a pull request without an inbox")
-            request = _Request(js, delivery.consumer, "", argument)
-            queue = js.queues[delivery.consumer]
-            require(queue.consumer.config.ack_policy != "none", "+NXT for a consumer that does not listen for acks")
             # If the ack unblocks a waiting request, nats-server may queue the new request before or after the delivery.
             is_race = bool(queue.requests) and queue.consumer.is_full()
-            js.ack(delivery)  # The ack counts even if the server refuses the pull request.
             require(not is_race, "a race between +NXT and a delivery")
-            return self._pull(request)
+            return js.ack_next(delivery, self._read_pull(_Request(js, delivery.consumer, "", argument)))
         if verb == b"-NAK":
             js.nak(delivery, _read_delay(argument))
         elif verb == b"+TERM":
@@ -303,24 +295,33 @@ class Account:
         elif message.payload == b"+WPI":
             js.in_progress(delivery)
         else:
-            require(message.payload in (b"", b"+ACK"), "an unknown kind of ack")
+            require(message.payload in (b"", b"+ACK", b"+OK"), "an unknown kind of ack")
             js.ack(delivery)
         # The reference does not say whether a server confirms an ack that it ignores (CON-ACK-003).
-        delivered = js.queues[delivery.consumer].consumer.delivered
+        delivered = queue.consumer.delivered
         is_known = delivery.stream_seq <= delivered.stream_seq and delivery.consumer_seq <= delivered.consumer_seq
-        return {} if is_known else None
+        return [{"$payload": b""}] if is_known else None
+
+    def _answer_flow_control(self, message: Publish) -> Reply:
+        js, request = self.server.streams.get(message.subject.split(".")[2]), self.flow_requests.get(message.subject)
+        if js and request:
+            last = SequencePair(*(int(message.headers[f"Nats-Last-{each}"]) for each in ("Consumer", "Stream")))
+            js.answer_flow_control(request, last)
+        return []
 
 
 _ENDPOINTS: Final[Mapping[str, Callable[[Account, _Request], Reply]]] = {
-    "STREAM.UPDATE": Account._update_stream,
     "STREAM.DELETE": Account._delete_stream,
     "STREAM.INFO": Account._get_stream_info,
     "STREAM.PURGE": Account._purge_stream,
     "STREAM.MSG.DELETE": Account._delete_message,
+    "STREAM.MSG.GET": Account._get_message,
+    "DIRECT.GET": Account._get_directly,
     "CONSUMER.CREATE": Account._add_consumer,
     "CONSUMER.DURABLE.CREATE": Account._add_consumer,
     "CONSUMER.DELETE": Account._delete_consumer,
     "CONSUMER.INFO": Account._get_consumer_info,
+    "CONSUMER.NAMES": Account._list_consumers,
     "CONSUMER.PAUSE": Account._pause_consumer,
     "CONSUMER.UNPIN": Account._unpin_client,
     "CONSUMER.RESET": Account._reset_consumer,
@@ -334,6 +335,13 @@ def read_ack_subject(subject: str) -> tuple[str, Delivery]:
     if found is None:
         raise UnmodelledError("ack subject")
     return found[1], Delivery(found[2], int(found[4]), int(found[5]), int(found[3]), int(found[6]))
+
+
+def _read_step(inbox: str) -> FastStep:
+    found = _FAST.fullmatch(inbox)
+    if found is None:
+        raise UnmodelledError("the reply subject of a fast batch")
+    return FastStep(found[1], int(found[4]), get_args(Operation)[int(found[5])], int(found[2]), found[3])
 
 
 def _read_delay(text: bytes) -> int:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from refjs.reference import MILLISECOND, ApiError, PubAck, Stream, StreamConfig
+from refjs.reference import MILLISECOND, ApiError, JetStream, PubAck, Server, Stream, StreamConfig
 from refjs.reference.message import Message
 
 _INTERVAL: Final = 250 * MILLISECOND
@@ -30,8 +30,8 @@ class PacedStream(Stream):
             self._last_check = 0
         return self._next_check
 
-    def publish(self, message: Message, *, has_interest: bool = True) -> PubAck | ApiError:
-        outcome = super().publish(message, has_interest=has_interest)
+    def store(self, message: Message, *, has_interest: bool = True) -> PubAck:
+        outcome = super().store(message, has_interest=has_interest)
         self.next_deadline()  # A consumer may remove the message within this step, and the check stays scheduled.
         return outcome
 
@@ -41,6 +41,24 @@ class PacedStream(Stream):
         self._last_check, self._next_check = now, None
         return super().expire(now)
 
+    def recover(self) -> None:
+        """Keep the IDs of removed messages too, as the core does and nats-server does not (STR-SEQ-004)."""
+        self._last_check, self._next_check = 0, None
+        self.next_deadline()
+
     def update(self, config: StreamConfig, now: int) -> int:
         self._next_check = now  # Every update also checks for expired messages.
         return super().update(config, now)
+
+
+class PacedServer(Server):
+    """A server whose streams are ``PacedStream`` objects."""
+
+    def add_stream(self, config: StreamConfig) -> JetStream | ApiError:
+        self._is_copying = True  # A mirror must not copy anything before its stream is replaced.
+        js = super().add_stream(config)
+        self._is_copying = False
+        if isinstance(js, JetStream) and not isinstance(js.stream, PacedStream):
+            js.stream = PacedStream(js.stream.config)
+            js.on_change()
+        return js

@@ -8,7 +8,9 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Mapping
+from dataclasses import is_dataclass
 from functools import cache
+from types import NoneType, UnionType
 from typing import Any, Final, Literal, TypeVar, get_args, get_origin, get_type_hints
 
 from refjs.types.time_text import parse_time
@@ -16,21 +18,17 @@ from refjs.types.time_text import parse_time
 _T = TypeVar("_T")
 
 WITHOUT_EFFECT: Final[Mapping[str, tuple[object, ...]]] = {
-    "description": ("d", "e"),
-    "compression": ("s2", "none"),
-    "num_replicas": (0, 1),
-    **dict.fromkeys(("allow_direct", "allow_atomic", "allow_batched", "no_erase"), (False, True)),
+    "metadata": ({"k": "v"}, {"k": "w", "l": ""}, {"_nats.ver": "x"}),
+    "sample_freq": ("100", "100%", "0"),
+    "no_erase": (False, True),
+    **dict.fromkeys(("pedantic", "direct", "sourcing"), (False,)),
 }
 """The fields that change nothing that the reference models, each with values that a server always accepts."""
-_MAY_BE_UNLIMITED: Final = (
-    *("max_msgs", "max_bytes", "max_msgs_per_subject", "max_msg_size"),
-    *("max_deliver", "max_ack_pending"),
-)
-_ZERO_MEANS_DEFAULT: Final = ("max_waiting", "priority_timeout")
-"""The fields for which the reference has the default value itself, whereas a request can also have 0."""
+_UNSIGNED: Final = ("seq", "first_seq", "opt_start_seq", "up_to_seq", "rate_limit_bps")
 _INTEGER_MAX: Final = (1 << 31) - 1
 _DURATION_MAX: Final = 1 << 62
-_PATTERN: Final = re.compile(r"(([\w-]+|\*)\.)*([\w-]+|\*|>)", re.ASCII)
+_UNCHECKED_SUBJECTS: Final = ("filter", "last_by_subj", "next_by_subj", "multi_last", "subject")
+"""The fields in which a server accepts an invalid subject, with results that no rule describes."""
 _NULL_WORD: Final = re.compile(rb'"(retention|storage|discard|compression|persist_mode|action|\w+_policy)":null')
 """A server refuses null for these fields, whereas it ignores null for the others."""
 
@@ -46,8 +44,8 @@ def require(condition: object, what: str) -> None:
 
 
 def is_pattern(text: object) -> bool:
-    """Return whether ``text`` is a valid subject or filter. The reference does not validate subjects."""
-    return isinstance(text, str) and bool(_PATTERN.fullmatch(text))
+    """Return whether ``text`` is a valid subject or filter."""
+    return isinstance(text, str) and all(text.split(".")) and ">" not in text.split(".")[:-1] and text.split() == [text]
 
 
 def parse_object(payload: bytes) -> dict[str, Any]:
@@ -70,39 +68,47 @@ def field_types(record: type) -> Mapping[str, Any]:
 def build_record(record: type[_T], body: Mapping[str, Any]) -> _T:
     """Return the dataclass instance that ``body`` describes."""
     kind: type = record  # mypy does not regard ``type[_T]`` as hashable.
-    return record(**convert_fields(body, field_types(kind)))
+    try:
+        return record(**convert_fields(body, field_types(kind)))
+    except TypeError as error:
+        raise UnmodelledError("a missing field") from error
 
 
 def convert_fields(body: Mapping[str, Any], types: Mapping[str, Any]) -> dict[str, Any]:
     """Convert each field of ``body`` to its type in ``types``, and leave out the fields that have no effect."""
     converted = {}
     for name, value in body.items():
-        if name in types:
+        if name == "persist_mode" and value == "":
+            continue
+        if name in types and value is not None:
             converted[name] = _convert_value(name, value, types[name])
-        else:
+        elif value is not None:
             accepted = WITHOUT_EFFECT.get(name, ())
             require(any(value == each and type(value) is type(each) for each in accepted), name)
-    return {name: value for name, value in converted.items() if value or name not in _ZERO_MEANS_DEFAULT}
+    return converted
 
 
-def _convert_value(name: str, value: object, kind: object) -> object:
+def _convert_value(name: str, value: object, kind: Any) -> object:  # noqa: ANN401 (a type annotation)
+    if kind == int | None:  # The reference uses this type only for timestamps.
+        return _convert_time(name, value)
+    if isinstance(kind, UnionType):
+        [kind] = [each for each in get_args(kind) if each is not NoneType]
     if get_origin(kind) is Literal:
         require(value in get_args(kind), name)
     elif get_origin(kind) is tuple:
         require(isinstance(value, list), name)
         assert isinstance(value, list)
-        require(all(value), name)
         return tuple(_convert_value(name, each, get_args(kind)[0]) for each in value)
-    elif kind == int | None:  # The reference uses this type only for timestamps.
-        return _convert_time(name, value)
+    elif is_dataclass(kind) and isinstance(value, dict):
+        return build_record(kind, value)
     elif type(value) is not kind:
         raise UnmodelledError(name)
     elif isinstance(value, str):
-        require(not name.startswith("filter") or not value or is_pattern(value), name)
+        require(name not in _UNCHECKED_SUBJECTS or is_pattern(value) or (not value and name != "multi_last"), name)
     elif isinstance(value, int):
-        # The reference does not validate ranges.
+        # The reference does not check that a number fits into its type.
         highest = _INTEGER_MAX if name == "max_msg_size" else _DURATION_MAX
-        require(-(name in _MAY_BE_UNLIMITED) <= value <= highest, name)
+        require((0 if name in _UNSIGNED else -highest) <= value <= highest, name)
     return value
 
 

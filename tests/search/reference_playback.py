@@ -1,4 +1,4 @@
-"""Plays a trace on the core one step at a time, and inspects the core between the steps."""
+"""Plays a trace on a server one step at a time, and inspects the server between the steps."""
 
 from __future__ import annotations
 
@@ -7,13 +7,15 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from refjs.conform.frames import text_of
-from refjs.conform.traces.play import await_pongs, hear, transmit
+from refjs.conform.link import Link
+from refjs.conform.traces.play import await_pongs, hear, restart_server, transmit
 from refjs.conform.traces.player import Player
 from refjs.conform.traces.run import PREFIX, LocalServer
-from refjs.conform.traces.trace import Request, Step, Trace
+from refjs.conform.traces.setup import password_login
+from refjs.conform.traces.trace import Request, Step, Trace, has_restarts
 from refjs.types.profile import DEFAULT
 from refjs.types.units import SECOND
-from refjs.wire.client import MsgReceived
+from refjs.wire.client import PING, MsgReceived
 from tests.search.reference_account import Publish
 
 
@@ -21,29 +23,36 @@ class Playback:
     """A standalone core in virtual time, with the trace's clients and one more client that inspects the state."""
 
     def __init__(self, trace: Trace) -> None:
-        self._link = LocalServer(DEFAULT, has_disk=False).link
+        self._server = LocalServer(DEFAULT, has_disk=has_restarts(trace))
+        self._connect(self._server.link, Player(trace, PREFIX), 0)
+
+    def _connect(self, link: Link, player: Player, ahead: int) -> None:
+        """Open the connections. ``ahead`` is the difference between the server's clock and that of ``link``."""
+        self._link, self._player, self._ahead = link, player, ahead
+        self.prefix = player.recording.prefix
+        self.prepared = self.acted = 0
+        """The times at which the player prepared the latest step, and at which the server handled it."""
         self._inspections: list[Step] = []
-        self._player = Player(trace, PREFIX)
-        self._inspector = Player(Trace(steps=self._inspections, end=0), "inspector")
+        self._inspector = Player(Trace(steps=self._inspections, end=0), f"inspector{self.prefix}")
         self._players = {"trace": self._player, "inspector": self._inspector}
-        for name, player in self._players.items():
-            self._link.open(name)
-            self._link.send(name, player.greeting({}))
-        await_pongs(self._link, self._players, SECOND)
-        self._player.begin(self.now, 0)
+        for name, each in self._players.items():
+            link.open(name)
+            link.send(name, each.greeting({}))
+        await_pongs(link, self._players, 10 * SECOND)
+        player.begin(link.now(), ahead)
 
     @property
     def now(self) -> int:
-        """The core's time, which is also the time at which it handled the latest step or inspection."""
-        return self._link.now()
+        """The server's time."""
+        return self._link.now() + self._ahead
 
     def due(self) -> int:
         """Return the time of the next step, or of the end of the trace."""
-        return self._player.due()
+        return self._player.due() + self._ahead
 
     def wait_until(self, time: int) -> None:
-        """Let the core's timers fire until ``time``, and record what the clients receive."""
-        while hear(self._link, self._players, time) or self.now < time:
+        """Let the server's timers fire until ``time``, and record what the clients receive."""
+        while hear(self._link, self._players, time - self._ahead) or self.now < time:
             pass
 
     def play_next(self, *, separately: bool) -> Iterator[list[Publish]]:
@@ -51,17 +60,29 @@ class Playback:
 
         The copies of a message share one write unless ``separately`` is set.
         """
-        self.wait_until(self.due())
-        data = self._player.act(self.now)
+        self.prepared = self.now
+        data = self._player.act(self.prepared - self._ahead)
         published = list(_split_publishes(data, next(reversed(self._player.recording.lanes), "")))
         writes = [(part, [message]) for part, message in published]
         for part, messages in writes if separately and len(writes) > 1 else [(data, [each for _, each in published])]:
-            transmit(self._link, "trace", self._player, part)
-            self.wait_until(self.now)
+            self._write(part)
             yield messages
 
+    def _write(self, data: bytes) -> None:
+        transmit(self._link, "trace", self._player, data)
+        self.wait_until(self.now)
+        self.acted = self.now
+
+    def restart(self) -> int:
+        """Perform the next step, which must be a restart, and return the server's downtime."""
+        restart_server(self._link, {"trace": self._player}, ["trace"], self._server.restart, password_login)
+        self._link.open("inspector")
+        self._link.send("inspector", self._inspector.greeting({}))
+        await_pongs(self._link, self._players, SECOND)
+        return self._player.recording.absences[-1] * SECOND // 1000
+
     def received(self, lane: str) -> list[MsgReceived]:
-        """Return the messages that a step's inbox has received so far."""
+        """Return the messages that a step's inbox or subscription has received so far."""
         return [each.message for each in self._player.recording.lanes.get(lane, ())]
 
     def inspect(self, requests: Mapping[str, Any]) -> dict[str, Any]:
@@ -70,10 +91,12 @@ class Playback:
         for endpoint, body in requests.items():
             lanes[endpoint] = f"inspection{len(self._inspections)}"
             self._inspections.append(Request(at=0, lane=lanes[endpoint], subject=f"$JS.API.{endpoint}", json=body))
-            data += self._inspector.act(self.now)
+            data += self._inspector.act(self._link.now())
         transmit(self._link, "inspector", self._inspector, data)
+        heard, limit = self._inspector.recording.lanes, self._link.now() + 10 * SECOND
+        while not all(heard[lane] for lane in lanes.values()) and self._link.now() < limit:
+            hear(self._link, self._players, limit)
         self.wait_until(self.now)
-        heard = self._inspector.recording.lanes
         return {endpoint: json.loads(heard.pop(lane)[0].message.payload) for endpoint, lane in lanes.items()}
 
 
@@ -90,5 +113,6 @@ def _split_publishes(data: bytes, lane: str) -> Iterator[tuple[bytes, Publish]]:
             lines = (line.partition(": ") for line in text_of(body[:header_size]).split("\r\n")[1:-2])
             headers = {name: value for name, _, value in lines}
             inbox = lane if words[-1].startswith("_INBOX.") and len(words) > 1 and words.pop() else ""
+            position = len(data) if data[position:] == PING else position
             yield data[start:position], Publish(" ".join(words), body[header_size:], headers, inbox)
             start = position

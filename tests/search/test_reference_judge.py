@@ -7,9 +7,10 @@ import pytest
 from refjs.conform.generator.generate import generate
 from refjs.conform.matching import Json
 from refjs.conform.traces.builder import TraceBuilder
-from refjs.reference import ConsumerConfig, Stream
-from refjs.types.units import MILLISECOND
-from tests.search.reference import JUDGE
+from refjs.reference import Stream
+from refjs.reference.consumer import Consumer
+from refjs.types.units import MILLISECOND, SECOND
+from tests.search.reference import JUDGE, Comparison
 
 
 def put_consumer(builder: TraceBuilder, name: str, **fields: Json) -> None:
@@ -38,7 +39,8 @@ def test_a_wrong_limit_is_reported_at_the_step_that_shows_it(monkeypatch: pytest
 @pytest.mark.parametrize("error", [-MILLISECOND, MILLISECOND])
 def test_a_timer_that_is_a_millisecond_off_is_reported(monkeypatch: pytest.MonkeyPatch, error: int) -> None:
     """The judge compares the state on both sides of a timer, even after the trace has ended."""
-    monkeypatch.setattr(ConsumerConfig, "wait_after", lambda config, _: config.ack_wait + error)
+    timers = Consumer.timers
+    monkeypatch.setattr(Consumer, "timers", lambda self: {seq: time + error for seq, time in timers(self).items()})
     builder = TraceBuilder()
     builder.create()
     builder.publish("%.a")
@@ -47,14 +49,14 @@ def test_a_timer_that_is_a_millisecond_off_is_reported(monkeypatch: pytest.Monke
     assert JUDGE.decide(builder.trace(), 0).kind == "deliveries"
 
 
-def test_judging_skips_reads_and_refusals_and_stops_at_a_push_consumer() -> None:
+def test_judging_skips_unmodelled_reads_and_refusals_and_stops_at_a_direct_consumer() -> None:
     """Only an accepted request without a rule in the reference ends the comparison."""
     builder = TraceBuilder()
     builder.create()
-    builder.ask("STREAM.NAMES")
-    put_consumer(builder, "C", filter_subject="a..b")
+    builder.ask("STREAM.LIST")
+    put_consumer(builder, "C", sample_freq="x")
     builder.publish("%.a")
-    put_consumer(builder, "C", deliver_subject="p%")
+    put_consumer(builder, "C", deliver_subject="p%", sourcing=True)
     builder.publish("%.a")
     verdict = JUDGE.decide(builder.trace(), 0)
     assert (verdict.failure, verdict.judged.steps) == ("", [builder.steps[0], builder.steps[3]])
@@ -108,13 +110,16 @@ def test_a_new_stream_that_is_sealed_and_invalid_is_rejected_as_sealed() -> None
     assert_agreement(builder)
 
 
-def test_judging_stops_at_a_fast_batch() -> None:
-    """A reply subject can turn an ordinary publish into part of a batch, which the reference does not model."""
+@pytest.mark.req("STR-MIR-015")
+@pytest.mark.parametrize("limits", [{"max_ack_pending": 5}, {"inactive_threshold": 9 * SECOND}])
+def test_a_mirror_copies_nothing_if_the_origins_consumer_limits_refuse_its_consumer(limits: Json) -> None:
+    """The reference, like the core, applies the origin's limits to the hidden consumer."""
     builder = TraceBuilder()
-    builder.create(allow_batched=True)
-    builder.publish_fast("%.a", "", "b.10.ok.1.0")
-    verdict = JUDGE.decide(builder.trace(), 0)
-    assert (verdict.failure, verdict.judged.steps) == ("", builder.steps[:1])
+    builder.create(consumer_limits=limits)
+    builder.ask("STREAM.CREATE.%C", {"name": "%C", "mirror": {"name": "%S"}})
+    builder.publish("%.a")
+    comparison = Comparison(builder.trace())
+    assert (comparison.decide().failure, comparison.stopped_by, comparison.seen["copied"]) == ("", "", 0)
 
 
 def test_judging_stops_at_a_next_ack_that_unblocks_another_request() -> None:
@@ -130,13 +135,12 @@ def test_judging_stops_at_a_next_ack_that_unblocks_another_request() -> None:
     assert (verdict.failure, verdict.judged.steps) == ("", builder.steps[:-1])
 
 
-def test_judging_skips_a_ttl_that_overflows() -> None:
-    """The reference does not validate ranges, so the judge only checks that the refusal changes nothing."""
+def test_a_ttl_that_overflows_is_rejected() -> None:
+    """The reference, like the core, treats a TTL beyond 64 bits as invalid."""
     builder = TraceBuilder()
     builder.create(allow_msg_ttl=True)
     builder.publish("%.a", headers={"Nats-TTL": str(1 << 64)})
-    verdict = JUDGE.decide(builder.trace(), 0)
-    assert (verdict.failure, verdict.judged.steps) == ("", builder.steps[:1])
+    assert_agreement(builder)
 
 
 @pytest.mark.req("STR-LIM-010")

@@ -1,0 +1,211 @@
+"""The judge that plays a trace on nats-server in real time, and compares the server directly with ``refjs.reference``.
+
+A real server works in the background and fires its timers late. The judge therefore keeps each step away from the
+reference's timers, and gives the server time to reach the expected state. A difference counts if it recurs and is not a
+known bug of nats-server.
+"""
+
+from __future__ import annotations
+
+import re
+import secrets
+import time
+from collections import Counter
+from collections.abc import Sequence
+from contextlib import closing
+from typing import Final
+
+from refjs.conform.generator.draft import Option
+from refjs.conform.hunting import known_bugs
+from refjs.conform.link import SocketLink
+from refjs.conform.traces.builder import FULL_INFO
+from refjs.conform.traces.play import await_pongs, play, transmit
+from refjs.conform.traces.player import Player
+from refjs.conform.traces.replay import find
+from refjs.conform.traces.trace import MARK, Request, Restart, Step, Trace, encode
+from refjs.reference import MILLISECOND, SECOND, Server
+from refjs.reference.inactivity import find_deadline
+from refjs.wire import client
+from tests.search import reference
+from tests.search.judge import Judge, Verdict
+from tests.search.reference import Comparison, DifferenceError
+from tests.search.reference_account import Publish
+from tests.search.reference_fields import UnmodelledError, require
+from tests.search.reference_playback import Playback
+
+NAME: Final = "reference-on-nats-server"
+_MARGIN: Final = 30 * MILLISECOND
+"""How far a step keeps away from a timer of the reference."""
+_PATIENCE: Final = 400 * MILLISECOND
+_LONG_PATIENCE: Final = 2_500 * MILLISECOND
+"""How long the server may take to reach the expected state, without and with a timer or a copy that is known to lag."""
+_POLL: Final = 4 * MILLISECOND
+_TIMERS_AVOIDED: Final = 8
+_ATTEMPTS: Final = 3
+_TIMESTAMPS: Final = re.compile(r"^timestamp$|\.time$")
+_SKIPPED: Final = re.compile(r"(delivered|ack_floor)\.stream_seq$")
+
+
+def _new_prefix() -> str:
+    return f"x0{secrets.token_hex(4)}"
+
+
+def _clock_offset() -> int:
+    return time.time_ns() - time.monotonic_ns()
+
+
+class ServerPlayback(Playback):
+    """Connections to a running server. Several traces can share the server, because each has its own prefix."""
+
+    def __init__(self, trace: Trace, url: str) -> None:
+        self._connect(SocketLink(url), Player(trace, _new_prefix(), in_lockstep=True), _clock_offset())
+
+    def _write(self, data: bytes) -> None:
+        # A timestamp placeholder means the time at which the player prepared a step, so the reference uses that time.
+        self.acted = self.prepared if self.prepared > self.acted else self.now
+        transmit(self._link, "trace", self._player, data)
+        if data.endswith(client.PING):  # The next step may use another connection, and must not overtake this one.
+            await_pongs(self._link, self._players, 10 * SECOND)
+
+    def close(self) -> None:
+        """Delete the trace's streams, and close the connections."""
+        self._link.send("trace", self._player.cleanup())
+        await_pongs(self._link, self._players, 10 * SECOND)
+        self._link.close_all()
+
+
+class ServerComparison(Comparison):
+    """Judges one trace on a running server."""
+
+    def __init__(self, trace: Trace, playback: ServerPlayback) -> None:
+        super().__init__(trace, playback, Server)
+        self._may_lag = False
+        """Whether a timer that nats-server fires much later than the reference is about to fire, or has fired."""
+        self._skips: set[str] = set()
+        """The consumers that may have searched past messages without delivering them."""
+
+    def _pass_timers(self, until: int) -> None:
+        """Wait for the reference's timers until ``until``, and until no further timer is close."""
+        for _ in range(_TIMERS_AVOIDED):
+            self._account.advance_to(self._playback.now)
+            due = self._reference.next_deadline()
+            if due is None or due > max(until, self._playback.now) + _MARGIN:
+                return
+            self._check_races(due)
+            self._playback.wait_until(due + _MARGIN)
+            self._settle()
+        raise UnmodelledError("timers that leave no room for a step")
+
+    def _check_races(self, due: int) -> None:
+        """Stop if a timer that nats-server fires up to a second late could be overtaken by another one."""
+        for js in self._reference.streams.values():
+            late = [js.stream.next_deadline() or 0, js.scheduler.timer, *map(find_deadline, js.queues.values())]
+            others = [each for queue in js.queues.values() for each in queue.deadlines()]
+            if any(0 < each <= due + _MARGIN for each in late):
+                self._may_lag = True
+                require(sum(due <= each < due + SECOND for each in late + others) == 1, "a race between timers")
+
+    def _finish(self) -> None:
+        self._pass_timers(self._playback.due())
+        self._settle()
+
+    def _settle(self) -> None:
+        """Compare the state until the server has caught up."""
+        self._account.advance_to(self._playback.now)
+        lag = self._find_copying_lag()
+        require(lag <= _LONG_PATIENCE, "a mirror or source that must try again")
+        patience = _LONG_PATIENCE if self._may_lag or self._reference.copiers else _PATIENCE
+        self._may_lag, end, pause = False, self._playback.now + patience, _POLL
+        while True:
+            try:
+                return self._compare_state()
+            except DifferenceError:
+                if self._playback.now > end:
+                    raise
+            self._playback.wait_until(self._playback.now + pause)
+            pause = min(2 * pause, 100 * MILLISECOND)
+
+    def _check_supported(self, step: Step) -> None:
+        require(not isinstance(step, Restart), "a restart")
+        # The reference does not know the exact timestamps that the server has assigned.
+        require("{time " not in encode(Trace(steps=[step], end=0)), "the timestamp of a message")
+        super()._check_supported(step)
+
+    def _apply(self, step: Step, messages: Sequence[Publish]) -> None:
+        copiers = len(self._reference.copiers)
+        super()._apply(step, messages)
+        if len(self._reference.copiers) > copiers or (copiers and ".UPDATE." in messages[0].subject):
+            self._playback.wait_until(self._playback.now + 350 * MILLISECOND)  # A copy connects in the background.
+
+    def _await_replies(self, lane: str, count: int) -> None:
+        end = self._playback.now + _PATIENCE
+        while len(self._playback.received(lane)) < count and self._playback.now < end:
+            self._playback.wait_until(self._playback.now + MILLISECOND)
+
+    def _compare_fields(self, kind: str, subject: str, actual: object, expected: object) -> None:
+        """Ignore timestamps, and how far a consumer has searched past messages that it skips (CON-POS-011)."""
+        if kind.endswith("$headers") and isinstance(actual, list) and isinstance(expected, list):
+            actual, expected = (
+                [re.sub("^(Nats-Time-Stamp): .*", r"\1", each) for each in side] for side in (actual, expected)
+            )
+        if not _TIMESTAMPS.search(kind) and not (_SKIPPED.search(kind) and self._has_skipping_consumer()):
+            super()._compare_fields(kind, subject, actual, expected)
+
+    def _has_skipping_consumer(self) -> bool:
+        for js in self._reference.streams.values():
+            self._skips |= {name for name, queue in js.queues.items() if queue.consumer.config.filters()}
+            self._skips |= set(js.queues) if len(js.stored()) < js.stream.last_seq else set()
+        return bool(self._skips)
+
+
+class ServerJudge:
+    """Decides on traces with the server at ``url``. ``known`` counts the known bugs that explained a difference."""
+
+    def __init__(self, url: str) -> None:
+        self.url = url
+        self.known: Counter[str] = Counter()
+
+    def decide(self, trace: Trace, _seed: int) -> Verdict:
+        """Return the first difference, if every attempt shows it and no known bug explains it."""
+        verdict, played = self._compare(trace)
+        for _ in range(_ATTEMPTS - 1 if verdict.failure else 0):
+            again, _ = self._compare(played)
+            if again.kind != verdict.kind:
+                return Verdict(verdict.judged)
+        if verdict.failure and (bug := self._find_known_bug(played)):
+            self.known[bug] += 1
+            return Verdict(verdict.judged)
+        return verdict
+
+    def _compare(self, trace: Trace) -> tuple[Verdict, Trace]:
+        """Return the verdict, and the part of the trace that was played."""
+        with closing(ServerPlayback(trace, self.url)) as playback:
+            comparison = ServerComparison(trace, playback)
+            verdict = comparison.decide()
+        following = trace.steps[comparison.played :]
+        return verdict, Trace(steps=trace.steps[: comparison.played], end=following[0].at if following else trace.end)
+
+    def _find_known_bug(self, trace: Trace) -> str:
+        """Return the ID of the known bug that the conformance suite finds at the end of ``trace``, or ""."""
+        names = [f"STREAM.INFO.{MARK}{stream}" for stream in "SCT"]
+        names += [f"CONSUMER.INFO.{MARK}{stream}.{consumer}" for stream in "SCT" for consumer in "CDE"]
+        start = trace.end + 400
+        audit = [
+            Request(
+                at=start + 12 * n,
+                lane=f"audit{n}",
+                subject=f"$JS.API.{name}",
+                json=dict(FULL_INFO) if "STREAM" in name else None,
+            )
+            for n, name in enumerate(names)
+        ]
+        audited, link = Trace(steps=[*trace.steps, *audit], end=audit[-1].at + 100), SocketLink(self.url)
+        [recording] = play(link, [audited], [_new_prefix()], _clock_offset(), checks=True)
+        finding = find(audited, recording, 1, jitter=False, strict=False)
+        others = [finding._replace(mismatch=each) for each in finding.later] if finding else []
+        bugs = (known_bugs.match(each, is_shrunk=True) for each in ([finding, *others] if finding else []))
+        return next((bug.id for bug in bugs if bug), "")
+
+    def as_judge(self) -> Judge:
+        """Return the form that ``make search`` takes."""
+        return Judge(NAME, {**reference.JUDGE.fixed, Option.RESTARTS: False}, self.decide)

@@ -1,0 +1,50 @@
+"""nats-server behaves like ``refjs.reference``, and the judge that compares them can fail."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+
+from refjs.conform.generator.generate import random_trace
+from refjs.conform.traces.builder import TraceBuilder
+from refjs.reference import Stream
+from refjs.testing.peer import RealServer
+from tests.search.reference_on_server import ServerJudge
+
+pytestmark = [pytest.mark.long, pytest.mark.peer("2.15.4")]
+
+
+@pytest.fixture
+def judge() -> Iterator[ServerJudge]:
+    """A judge with a new nats-server."""
+    with RealServer() as server:
+        yield ServerJudge(server.url)
+
+
+def test_generated_traces_show_no_difference_except_known_bugs(judge: ServerJudge) -> None:
+    """Every reply, delivery and counter equals that of the reference, and most steps are compared."""
+    traces = [random_trace(0, number, judge.as_judge().fixed) for number in range(24)]
+    with ThreadPoolExecutor(4) as pool:
+        verdicts = list(pool.map(judge.decide, traces, range(len(traces))))
+    assert [verdict.failure for verdict in verdicts if verdict.failure] == []
+    assert sum(len(verdict.judged.steps) for verdict in verdicts) > 0.6 * sum(len(trace.steps) for trace in traces)
+
+
+def test_a_wrong_rule_in_the_reference_is_reported(judge: ServerJudge, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Neither the repeated attempts nor the known bugs hide a limit that the reference ignores."""
+    monkeypatch.setattr(Stream, "enforce_stream_limits", lambda _: None)
+    builder = TraceBuilder()
+    builder.create(max_msgs=1)
+    builder.publish("%.a")
+    builder.publish("%.a")
+    assert judge.decide(builder.trace(), 0).kind == "stream.state.messages"
+
+
+def test_a_known_bug_of_the_server_is_counted_and_not_reported(judge: ServerJudge) -> None:
+    """nats-server reads an expected sequence of 2^64 as 0."""
+    builder = TraceBuilder()
+    builder.create()
+    builder.publish("%.a", headers={"Nats-Expected-Last-Sequence": str(1 << 64)})
+    assert (judge.decide(builder.trace(), 0).failure, judge.known) == ("", {"header-overflow": 1})
