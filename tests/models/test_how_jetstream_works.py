@@ -1,4 +1,4 @@
-"""docs/how-jetstream-works.md and ``refjs.reference`` name things that exist, and their examples are correct."""
+"""The guide "How JetStream works" and ``refjs.reference`` name things that exist, and their examples are correct."""
 
 from __future__ import annotations
 
@@ -15,19 +15,27 @@ import pytest
 from refjs import reference
 from refjs.testing.peer import RealServer
 from tests.support.wire_cluster import on_cores, on_nats_server
-from tests.support.wire_jetstream import SocketLink, VirtualLink, WireJetStream
+from tests.support.wire_jetstream import Link, SocketLink, VirtualLink, WireJetStream, WireServer
 
 ROOT: Final = Path(__file__).parents[2]
-PAGE: Final = (ROOT / "docs" / "how-jetstream-works.md").read_text(encoding="utf-8")
+PAGE: Final = "".join(path.read_text(encoding="utf-8") for path in sorted(ROOT.glob("docs/how-jetstream-works*.md")))
 SECTIONS: Final = dict(re.findall(r"^## (.+?)\n(.*?)(?=^## |\Z)", PAGE, re.MULTILINE | re.DOTALL))
 WITH_EXAMPLES: Final = [title for title, text in SECTIONS.items() if ">>>" in text]
-_RULE: Final = r"\b[A-Z]{3}-[A-Z]+-\d{3}\b"
+_RULE: Final = r"\b[A-Z]{2,3}-[A-Z]+-\d{3}\b"
 
 
-def run_examples(text: str, jetstream: Callable[..., object], cluster: Callable[..., object]) -> None:
-    """Run the examples in ``text``, with ``jetstream`` and ``cluster`` in the place of the reference's classes."""
-    names = {name: getattr(reference, name) for name in reference.__all__}
-    names |= {"JetStream": jetstream, "Cluster": cluster}
+def replace_classes(connect: Callable[[], Link], cluster: Callable[..., object]) -> dict[str, object]:
+    """Return the classes that send requests to a server, under the names of the reference's classes."""
+    return {
+        "JetStream": lambda config=None: WireJetStream(connect(), config),
+        "Server": lambda: WireServer(connect()),
+        "Cluster": cluster,
+    }
+
+
+def run_examples(text: str, replaced: dict[str, object]) -> None:
+    """Run the examples in ``text`` with the reference's names, some of which are replaced."""
+    names = {name: getattr(reference, name) for name in reference.__all__} | replaced
     test = doctest.DocTestParser().get_doctest(re.sub(r"(?m)^```$", "", text), names, "examples", None, 0)
     report: list[str] = []
     result = doctest.DocTestRunner(verbose=False).run(test, out=report.append)
@@ -37,32 +45,32 @@ def run_examples(text: str, jetstream: Callable[..., object], cluster: Callable[
 
 def test_the_examples_run_on_the_reference() -> None:
     """The examples of the page and of the package docstring print what they show."""
-    run_examples(PAGE, reference.JetStream, reference.Cluster)
-    run_examples(reference.__doc__, reference.JetStream, reference.Cluster)
+    run_examples(PAGE, {})
+    run_examples(reference.__doc__, {})
 
 
 def test_the_examples_run_on_the_core() -> None:
     """A refjs server gives the same results as the examples."""
-    run_examples(PAGE, lambda config=None: WireJetStream(VirtualLink(), config), on_cores)
+    run_examples(PAGE, replace_classes(VirtualLink, on_cores))
 
 
-@pytest.mark.slow
+@pytest.mark.long
 @pytest.mark.peer("2.15.3")
-@pytest.mark.parametrize("title", WITH_EXAMPLES)
+@pytest.mark.parametrize(
+    "title",
+    # A real cluster needs two minutes for its elections.
+    [pytest.param(title, marks=[pytest.mark.slow] * (title == "Clusters")) for title in WITH_EXAMPLES],
+)
 def test_the_examples_run_on_nats_server(title: str) -> None:
     """The released nats-server gives the same results as the examples, in real time."""
-    links: list[SocketLink] = []
-
-    def jetstream(config: reference.StreamConfig | None = None) -> WireJetStream:
-        links.append(SocketLink(server.port))
-        return WireJetStream(links[-1], config)
-
     with RealServer() as server, ExitStack() as stack:
-        try:
-            run_examples(SECTIONS[title], jetstream, lambda tags: on_nats_server(tags, stack))
-        finally:
-            for link in links:
-                link.socket.close()
+
+        def connect() -> Link:
+            link = SocketLink(server.port)
+            stack.enter_context(link.socket)
+            return link
+
+        run_examples(SECTIONS[title], replace_classes(connect, lambda tags: on_nats_server(tags, stack)))
 
 
 @pytest.mark.parametrize("title", WITH_EXAMPLES)

@@ -320,6 +320,15 @@ def _line(*cells: str) -> str:
 # --- the command -------------------------------------------------------------------------------------------------
 
 
+def render_reference_share(root: Path, matrix: Matrix) -> str:
+    """Return a sentence that counts the stream and consumer rules that the reference's code cites."""
+    rules = {row.rule.id for row in matrix.rows if re.match("(STR|CON)-(?!API-)", row.rule.id)}
+    modules = (path for path in (root / "refjs" / "reference").glob("*.py") if path.stem != "__init__")
+    cited = rules & {each for path in modules for each in re.findall(r"[A-Z]+-[A-Z]+-\d+", path.read_text("utf-8"))}
+    share = f"{len(cited)} of the {len(rules)} stream and consumer rules ({100 * len(cited) // len(rules)} %)"
+    return f"That model implements {share}, [some of them only in part](docs/models.md#what-the-reference-covers)."
+
+
 def main(arguments: list[str], root: Path = ROOT) -> int:
     """Write the matrix and its summary, or with ``--check`` say what is wrong with either; return the exit code."""
     parser = argparse.ArgumentParser(prog="python -m tests.tools.matrix", description="The requirement matrix.")
@@ -341,6 +350,9 @@ def main(arguments: list[str], root: Path = ROOT) -> int:
     old = {path: path.read_text(encoding="utf-8") for path in sorted((root / SUMMARY).parent.glob("*.md"))}
     new = {path: with_anchors(text) for path, text in old.items()}
     new[root / SUMMARY] = put(new[root / SUMMARY], "matrix", render_summary(matrix))
+    if (readme := root / "README.md").exists():
+        old[readme] = readme.read_text(encoding="utf-8")
+        new[readme] = put(old[readme], "reference", render_reference_share(root, matrix))
     if root / RELEASES in old:
         old[RECORD] = RECORD.read_text(encoding="utf-8")
         new[RECORD] = release_page.current(old[RECORD])
