@@ -1,4 +1,4 @@
-"""Tokens: whose signature holds is read, anything else refused, with the reason."""
+"""JWT parsing: a correctly signed token is read, and any other token is rejected with a reason."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ from refjs.testing.identities import (
 
 
 def verify(key: bytes, message: bytes, signature: bytes) -> bool:
-    """Return whether the signature holds, as the edge tells it."""
+    """Return whether the signature is valid, checking it as the server does."""
     try:
         VerifyKey(key).verify(message, signature)
     except BadSignatureError:
@@ -50,7 +50,7 @@ def _decoded(part: str) -> bytes:
 
 @pytest.mark.req("PRO-AUT-004")
 def test_the_claims_of_a_signed_token_are_read() -> None:
-    """A token tells issuer, subject, name, times, tags and kind as they were signed."""
+    """A token's issuer, subject, name, times, tags and kind are read as they were signed."""
     account, user = account_key(), user_key()
     text = user_token(user, account, name="ann", claims={"exp": 9, "nbf": 3, "iat": 5, "aud": "a"}, tags=["x", "y"])
     claims = read_token(text, verify)
@@ -71,8 +71,8 @@ def test_the_claims_of_a_signed_token_are_read() -> None:
         ({"kid": "x"}, "claim failed V2 signature verification"),
     ],
 )
-def test_another_header_is_refused(change: dict[str, object], reason: str) -> None:
-    """A token of another algorithm or type, or whose header was not signed so, is refused."""
+def test_altered_token_header_is_rejected(change: dict[str, object], reason: str) -> None:
+    """A token is rejected if it has another algorithm or type, or if its header was changed after signing."""
     text = altered(user_token(user_key(), account_key()), 0, change)
     with pytest.raises(ClaimsError, match=reason):
         read_token(text, verify)
@@ -99,8 +99,8 @@ def test_altered_claims_are_refused(change: dict[str, object]) -> None:
         (f"{encode_part(b'[]')}.b.c", "cannot read a array as an object"),
     ],
 )
-def test_what_is_no_token_is_refused(text: str, reason: str) -> None:
-    """Text that is no token is refused with the reason."""
+def test_malformed_token_is_rejected_with_a_reason(text: str, reason: str) -> None:
+    """Text that is not a JWT is rejected with a reason."""
     with pytest.raises(ClaimsError, match=reason):
         read_token(text, verify)
 
@@ -117,14 +117,14 @@ def test_what_is_no_token_is_refused(text: str, reason: str) -> None:
         ({"nats": {"tags": ["a", 1]}}, "cannot read a number as a string"),
     ],
 )
-def test_claims_of_the_wrong_kind_are_refused(payload: dict[str, object], reason: str) -> None:
-    """Claims without an issuer, of another version, or of the wrong type are refused even where they are signed."""
+def test_signed_token_with_invalid_claims_is_rejected(payload: dict[str, object], reason: str) -> None:
+    """Claims with an invalid issuer, a newer version or a field of the wrong type are rejected even if signed."""
     with pytest.raises(ClaimsError, match=reason):
         read_token(write_token(json.dumps(payload).encode(), account_key().sign), verify)
 
 
 @pytest.mark.req("PRO-AUT-004")
-def test_every_kind_of_token_has_its_issuers() -> None:
+def test_token_signed_by_wrong_kind_of_issuer_is_rejected() -> None:
     """An operator's token is signed by an operator, an account's by an operator or account, a user's by an account."""
     operator, account, user = operator_key(), account_key(), user_key()
     assert read_operator(operator_token(operator), verify).claims.issuer == operator.public
@@ -140,8 +140,8 @@ def test_every_kind_of_token_has_its_issuers() -> None:
 
 
 @pytest.mark.req("PRO-AUT-004", "PRO-AUT-010")
-def test_an_account_claims_what_it_may() -> None:
-    """Limits, exports, imports, mappings and permissions are read as a configuration has them."""
+def test_account_claims_are_parsed() -> None:
+    """Limits, exports, imports, mappings and permissions are parsed into the types that the configuration uses."""
     signer, other = account_key(), account_key().public
     tier = {"mem_storage": 0, "disk_storage": 7, "streams": 2, "consumer": 3}
     claims = read_account(
@@ -186,8 +186,8 @@ def test_an_account_claims_what_it_may() -> None:
 
 
 @pytest.mark.req("PRO-AUT-004")
-def test_who_may_sign_users_is_claimed() -> None:
-    """A plain signing key leaves a user its own limits, a scoped one brings those of its template."""
+def test_plain_and_scoped_signing_keys_are_parsed() -> None:
+    """A plain signing key lets a user keep its own limits, and a scoped key applies the limits of its template."""
     account, plain, scoped = account_key(), account_key().public, account_key().public
     template = {"pub": {"allow": ["x.{{name()}}"]}, "subs": 3, "data": -1, "payload": -1}
     keys = [plain, {"kind": "user_scope", "key": scoped, "role": "r", "template": template}]
@@ -202,8 +202,8 @@ def test_who_may_sign_users_is_claimed() -> None:
 
 
 @pytest.mark.req("PRO-AUT-004", "PRO-AUT-011")
-def test_a_user_claims_what_it_may() -> None:
-    """Permissions, limits, networks, times, kinds of connections and the bearer flag are read as claimed."""
+def test_user_claims_are_parsed() -> None:
+    """Permissions, limits, source networks, times, connection types and the bearer flag are parsed."""
     account = account_key()
     user = read_user(
         user_token(
@@ -234,23 +234,23 @@ def test_a_user_claims_what_it_may() -> None:
 
 
 @pytest.mark.req("PRO-AUT-004")
-def test_an_activation_names_what_it_allows() -> None:
-    """An activation tells what may be imported, and on whose behalf it was signed."""
+def test_activation_claims_are_parsed() -> None:
+    """An activation states the subject that may be imported and the account on whose behalf it was signed."""
     body: dict[str, object] = {"subject": "a.>", "kind": "service", "issuer_account": "A"}
     activation = read_activation(token("activation", "B", account_key(), body), verify)
     assert (activation.subject, activation.is_service, activation.issuer_account) == ("a.>", True, "A")
 
 
 @pytest.mark.parametrize("clock", ["8:00:00", "24:00:00", "00:60:00", "00:00", "aa:00:00"])
-def test_a_time_of_day_has_hours_minutes_and_seconds(clock: str) -> None:
-    """A time that is none spoils the token."""
+def test_invalid_time_of_day_is_rejected(clock: str) -> None:
+    """A user token is rejected if a time of day is not a valid HH:MM:SS."""
     with pytest.raises(ClaimsError, match="invalid time of day"):
         read_user(user_token(user_key(), account_key(), times=[{"start": clock, "end": "10:00:00"}]), verify)
 
 
 @pytest.mark.req("PRO-AUT-004")
-def test_tokens_of_the_first_version() -> None:
-    """Claims of version 1 are read as version 2 has them: without bounds for users, and without JetStream."""
+def test_version_1_tokens_are_read_as_version_2_claims() -> None:
+    """Version 1 claims are converted to version 2, with no limits for users and no JetStream for accounts."""
     account, signer, user = account_key(), account_key(), user_key()
     body = {"src": "10.0.0.0/8, 192.0.2.0/24", "max": 7, "pub": {"allow": ["a"]}, "issuer_account": signer.public}
     text = first_version_token("user", user.public, signer, body, tags=["x"], issuer_account=account.public)

@@ -1,4 +1,4 @@
-"""Mappings of an account: which destination a message gets, and which mappings cannot be."""
+"""Account subject mappings: how a message's destination is chosen, and which mappings are invalid."""
 
 from __future__ import annotations
 
@@ -25,16 +25,16 @@ def _drawn(config: MappingConfig, cluster: str = "") -> Counter[bytes]:
 
 
 @pytest.mark.req("PRO-ACC-005")
-def test_weights() -> None:
-    """Each destination gets its share of the messages; the rest stays where it was."""
+def test_weights_split_messages_among_destinations() -> None:
+    """Each destination gets its share of the messages, and the remaining messages keep their subject."""
     drawn = _drawn(_HALVES)
 
     assert {subject: round(count / 1_000) for subject, count in drawn.items()} == {b"b": 5, b"c": 3, b"a": 2}
 
 
 @pytest.mark.req("PRO-ACC-005")
-def test_clusters() -> None:
-    """In the cluster that a destination names, those for no cluster do not count, nor does what they would get."""
+def test_cluster_destinations_replace_default_destinations() -> None:
+    """In a cluster that has its own destinations, those without a cluster are ignored, and so are their weights."""
     assert set(_drawn(_CLUSTERS, "X")) == {b"a", b"b"}
     assert set(_drawn(_CLUSTERS, "Y")) == {b"c"}
     assert set(_drawn(_CLUSTERS)) == {b"c"}
@@ -42,8 +42,8 @@ def test_clusters() -> None:
 
 @pytest.mark.req("PRO-ACC-010")
 @pytest.mark.parametrize(("order", "expected"), [(_FIRST_WILD, b"wild"), (_FIRST_WILD[::-1], b"literal")])
-def test_the_first_that_matches_applies(order: tuple[MappingConfig, ...], expected: bytes) -> None:
-    """Of mappings that both match, the one configured first applies, be it literal or not."""
+def test_first_matching_mapping_applies(order: tuple[MappingConfig, ...], expected: bytes) -> None:
+    """If several mappings match, the one configured first applies, whether it is literal or has wildcards."""
     mappings = make_mappings(order, "")
     assert mappings is not None
 
@@ -53,8 +53,8 @@ def test_the_first_that_matches_applies(order: tuple[MappingConfig, ...], expect
 
 @pytest.mark.req("PRO-ACC-005")
 @given(st.lists(st.integers(0, 25), max_size=4), st.integers(0, 1 << 64))
-def test_a_message_goes_to_a_destination_or_stays(weights: list[int], seed: int) -> None:
-    """No message gets lost: it has one of the destinations with a weight, or its own subject."""
+def test_message_is_mapped_to_a_destination_or_keeps_its_subject(weights: list[int], seed: int) -> None:
+    """No message is lost: each goes to a destination with a non-zero weight or keeps its subject."""
     targets = tuple(MapTarget(f"t{index}", weight) for index, weight in enumerate(weights))
     config = MappingConfig("a", targets)
     mappings = make_mappings([config], "")
@@ -82,6 +82,9 @@ def test_a_message_goes_to_a_destination_or_stays(weights: list[int], seed: int)
         (MappingConfig("a", (MapTarget(""),)), "invalid mapping destination: invalid transform"),
     ],
 )
-def test_faults(config: MappingConfig, expected: str) -> None:
-    """A mapping that cannot be is refused with nats-server's text; an empty destination, which breaks it, as well."""
+def test_invalid_mapping_is_rejected_with_nats_server_text(config: MappingConfig, expected: str) -> None:
+    """An invalid mapping is rejected with nats-server's error text.
+
+    An empty destination, which breaks nats-server, is rejected too.
+    """
     assert find_mapping_fault(config) == expected

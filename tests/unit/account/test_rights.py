@@ -1,4 +1,4 @@
-"""What it costs to remember to whom a service may respond."""
+"""Compiled permissions: the cost of tracking allowed reply subjects, and wildcards in subscribe permissions."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from refjs.account.permissions import CompiledPermissions
 
 
 @pytest.mark.req("PRO-PRM-006")
-def test_a_reply_subject_costs_the_same_among_many() -> None:
-    """Those that have not run out are looked at a few times each, however many there are: each look asks the time."""
+def test_tracking_reply_subjects_takes_linear_time() -> None:
+    """Each unexpired reply subject is checked only a few times, as measured by the number of clock reads."""
     asked = 0
 
     def clock() -> int:

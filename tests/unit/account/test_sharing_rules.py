@@ -1,4 +1,4 @@
-"""Which imports an exporter allows, where that can be read in more ways than one."""
+"""Import authorization in the cases where the exports could be interpreted in more than one way."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from refjs.account.sharing_rules import find_service_export, find_sharing_faults
 @pytest.mark.req("PRO-ACC-002")
 @pytest.mark.parametrize("order", [1, -1])
 def test_any_wildcard_export_that_allows_an_import_suffices(order: int) -> None:
-    """An import is allowed where one of the exports that cover it allows it, in whatever order they are configured."""
+    """An import is allowed if any export that covers it allows it, regardless of the order of the exports."""
     streams = (StreamExport("x.>", ("C",)), StreamExport("x.*.>"))[::order]
     services = (ServiceExport("x.>", ("C",)), ServiceExport("x.*.>"))[::order]
     exporter = AccountConfig("A", stream_exports=streams, service_exports=services)
@@ -26,8 +26,8 @@ def test_any_wildcard_export_that_allows_an_import_suffices(order: int) -> None:
 
 @pytest.mark.req("PRO-ACC-002")
 @pytest.mark.parametrize(("to", "refused"), [("y z.*", True), ("y.*", False)])
-def test_a_stream_with_wildcards_is_imported_under_a_name_without_blanks(to: str, *, refused: bool) -> None:
-    """A blank in ``to`` is refused where there are wildcards."""
+def test_wildcard_stream_import_rejects_a_space_in_to(to: str, *, refused: bool) -> None:
+    """A space in ``to`` is rejected if the import has wildcards."""
     exporter = AccountConfig("A", stream_exports=(StreamExport("x.*"),))
     importer = AccountConfig("B", stream_imports=(StreamImport("A", "x.*", to=to),))
 
@@ -35,8 +35,8 @@ def test_a_stream_with_wildcards_is_imported_under_a_name_without_blanks(to: str
 
 
 @pytest.mark.req("PRO-ACC-013")
-def test_services_that_are_imported_in_a_circle_are_refused() -> None:
-    """The import that would bring a request back is at fault, also where wildcards alone say that it could."""
+def test_service_import_cycle_is_rejected() -> None:
+    """The import that closes the cycle is reported, even if the cycle is possible only through wildcards."""
     a = AccountConfig("A", service_exports=(ServiceExport("a.*"),), service_imports=(ServiceImport("B", "a.x", "*"),))
     b = AccountConfig("B", service_exports=(ServiceExport("a.x"),), service_imports=(ServiceImport("A", "a.*"),))
 

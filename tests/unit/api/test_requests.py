@@ -1,4 +1,4 @@
-"""What requests say, and how releases differ in reading them."""
+"""Decoding of API requests, and how it differs between releases."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from refjs.types.units import SECOND
 
 
 @pytest.mark.req("STR-API-006", "STR-API-007", "ERR-GEN-008")
-def test_releases_differ_in_strictness_and_in_words() -> None:
+def test_json_strictness_and_error_text_depend_on_the_release() -> None:
     """2.11 ignores unknown fields, 2.10 does not say what is wrong with broken JSON."""
     for body in (b'{"name":"Z","foo":1}', b'{"placement":{"foo":1},"sources":[{"name":"O","external":{"foo":1}}]}'):
         assert not isinstance(decode_stream_config(body, profile("2.11.0")), ApiError)
@@ -33,8 +33,8 @@ def test_releases_differ_in_strictness_and_in_words() -> None:
 
 
 @pytest.mark.req("STR-API-006")
-def test_a_member_that_came_later_is_unknown() -> None:
-    """What a later release brought is ignored, or refused, as any unknown member is."""
+def test_field_from_a_later_release_is_treated_as_unknown() -> None:
+    """A field that a later release added is ignored or rejected like any other unknown field."""
     body = b'{"name": "A", "allow_atomic": true, "sources": [{"name": "B", "consumer": {"name": "C"}}]}'
     ignored = decode_stream_config(body, profile("2.11.0"))
     assert not isinstance(ignored, ApiError)
@@ -46,8 +46,8 @@ def test_a_member_that_came_later_is_unknown() -> None:
 
 
 @pytest.mark.req("STR-API-024", "STR-API-027")
-def test_the_same_field_twice_is_read_twice() -> None:
-    """Structures and maps merge, everything else is replaced, also over several values in one body."""
+def test_repeated_struct_and_map_fields_are_merged() -> None:
+    """Structs and maps are merged and all other values are replaced, even across several JSON values in one body."""
     request = decode_stream_config(
         b'{"placement":{"cluster":"C"},"metadata":{"a":"1"}} {"placement":{"tags":["t"]},"metadata":{"b":"2"}}', DEFAULT
     )
@@ -57,8 +57,8 @@ def test_the_same_field_twice_is_read_twice() -> None:
 
 
 @pytest.mark.req("STR-API-031")
-def test_words_are_compared_as_they_are_written() -> None:
-    """A word with an escape is none, that of ``discard`` has any case, and ``undefined`` delivers all."""
+def test_enum_values_are_matched_as_raw_json_text() -> None:
+    """An escaped enum value is invalid, ``discard`` is case-insensitive, and ``undefined`` means deliver all."""
     said = decode_stream_config(b'{"discard":"NeW"}', DEFAULT)
     assert not isinstance(said, ApiError)
     assert said.config.discard is Discard.NEW
@@ -71,8 +71,8 @@ def test_words_are_compared_as_they_are_written() -> None:
 
 
 @pytest.mark.req("STR-API-010", "STR-API-014")
-def test_optional_bodies_may_be_anything() -> None:
-    """What does not look like JSON is no request, and a negative offset is none."""
+def test_non_json_body_and_negative_offset_use_defaults() -> None:
+    """An optional body that does not look like JSON counts as empty, and a negative offset counts as zero."""
     assert decode_purge(b"junk", DEFAULT) == PurgeRequest()
     page = decode_stream_names(b'{"offset":-5}', DEFAULT)
     assert not isinstance(page, ApiError)
@@ -80,7 +80,7 @@ def test_optional_bodies_may_be_anything() -> None:
 
 
 @pytest.mark.req("STR-MGET-001")
-def test_a_message_is_selected() -> None:
+def test_message_get_accepts_seq_with_next_by_subj() -> None:
     """``next_by_subj`` may start at a sequence."""
     wanted = MessageGetRequest(seq=3, next_by_subj="a.*")
     assert decode_message_get(b'{"seq":3,"next_by_subj":"a.*"}', DEFAULT) == wanted
@@ -100,7 +100,7 @@ def test_a_message_is_selected() -> None:
     ],
 )
 def test_a_pull_request_is_a_number_or_json(body: bytes, demand: PullDemand) -> None:
-    """Anything else asks for one message."""
+    """A pull request that is neither a number nor JSON asks for one message."""
     assert decode_pull_request(body) == demand
 
 
@@ -109,14 +109,14 @@ def test_a_pull_request_is_a_number_or_json(body: bytes, demand: PullDemand) -> 
     ("text", "delay"),
     [(b"", 0), (b' {"delay":5} ', 5), (b"1.5s", SECOND + SECOND // 2), (b"soon", 0), (b'{"delay":"x"}', 0)],
 )
-def test_a_nak_may_be_delayed(text: bytes, delay: int) -> None:
-    """The delay is JSON or a duration; what is neither is none."""
+def test_nak_delay_is_parsed_from_json_or_a_duration(text: bytes, delay: int) -> None:
+    """A NAK's delay is JSON or a duration, and any other text means no delay."""
     assert decode_nak_delay(text) == delay
 
 
 @pytest.mark.req("CON-PAU-001", "STR-API-010")
-def test_a_pause_that_cannot_be_read_resumes_nothing() -> None:
-    """A list is refused, and only what does not look like JSON counts as an empty body."""
+def test_malformed_json_pause_request_is_rejected() -> None:
+    """A JSON array is rejected, and only a body that does not look like JSON counts as empty."""
     assert [decode_consumer_pause(body, DEFAULT) for body in (b"", b"junk", b"{}")] == [None, None, None]
     for body in (b"[]", b" [1]", b"[", b'{"pause_until":5}'):
         assert isinstance(decode_consumer_pause(body, DEFAULT), ApiError)
