@@ -1,4 +1,4 @@
-"""A server in operator mode in virtual time, its operator, and clients that show tokens."""
+"""An operator-mode server in virtual time, with its operator and with clients that present JWTs."""
 
 from __future__ import annotations
 
@@ -24,9 +24,10 @@ VIOLATION = b"-ERR 'Authorization Violation'\r\n"
 
 @final
 class World:
-    """``operator`` vouches for ``system`` and ``account``; ``body`` is what the token of ``account`` claims.
+    """``operator`` signs the accounts ``system`` and ``account``, and ``body`` holds the claims of ``account``.
 
-    ``kept`` are the tokens of accounts, ``trust`` who is trusted: both may be changed before the server is started.
+    ``kept`` holds the account JWTs, and ``trust`` holds the trusted operators. Both may be changed before the server
+    starts.
     """
 
     def __init__(self, **body: object) -> None:
@@ -43,7 +44,7 @@ class World:
         return account_token(self.account, self.operator, **{"claims": {"iat": NOW - 60}, **body})
 
     def serve(self, store: ClaimStore | None = None) -> VirtualServer:
-        """Start a server that keeps tokens in ``store``, or knows those of ``kept``."""
+        """Start a server that keeps account JWTs in ``store``, or by default has the JWTs in ``kept``."""
         security = SecurityConfig(trust=self.trust, system_account=self.system.public)
         outside = ExternalServices(store or MemoryClaims(tuple(self.kept.items())), ServerKeys(), KnownZones())
         options = BrokerOptions(security=security, jetstream=self.jetstream)
@@ -55,7 +56,7 @@ class World:
 
 
 def login(server: VirtualServer, token: str, signer: Key | None, **options: object) -> VirtualClient:
-    """Return a client that showed ``token`` and signed the nonce with ``signer``; INFO has been taken."""
+    """Return a client that has read INFO, presented ``token`` and signed the nonce with ``signer``."""
     client = server.connect()
     info = json.loads(client.receive().removeprefix(b"INFO "))
     asked = {"verbose": False, "headers": True, "no_responders": True, "protocol": 1, "jwt": token, **options}
@@ -66,7 +67,7 @@ def login(server: VirtualServer, token: str, signer: Key | None, **options: obje
 
 
 def enters(server: VirtualServer, token: str, user: Key | None) -> bool:
-    """Tell whether somebody gets in; who does not is told in the usual words."""
+    """Return whether the login succeeds, asserting that a rejected client gets an authorization violation."""
     client = login(server, token, user)
     client.send(b"SUB x 1\r\nPUB x 0\r\n\r\n")
     answer = client.receive()

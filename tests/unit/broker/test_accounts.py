@@ -1,4 +1,4 @@
-"""Accounts come, change and go while the server runs, and what they stored waits for them."""
+"""Accounts are added, changed and removed at run time, and their stored data is kept while they are absent."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from refjs.testing.virtual import VirtualClient, VirtualServer
 
 
 class Notes:
-    """Writes down what it is told."""
+    """An account watcher that records its notifications."""
 
     def __init__(self) -> None:
         self.told: list[tuple[str, str]] = []
@@ -37,8 +37,8 @@ def has_jetstream(security: SecurityConfig) -> list[str]:
 
 
 @pytest.mark.req("PRO-ACC-008", "CFG-JS-004", "PRO-ACC-007")
-def test_who_has_jetstream() -> None:
-    """The global account has it unless some account says so; the system account never has it."""
+def test_global_account_has_jetstream_unless_another_enables_it() -> None:
+    """The global account has JetStream unless another account enables it. The system account never has it."""
     plain, having = AccountConfig("A"), AccountConfig("B", jetstream=JetStreamLimits())
     assert has_jetstream(SecurityConfig()) == [GLOBAL]
     assert has_jetstream(SecurityConfig(accounts=(plain,))) == [GLOBAL]
@@ -46,8 +46,8 @@ def test_who_has_jetstream() -> None:
     assert has_jetstream(SecurityConfig(accounts=(having,), system_account="B")) == []
 
 
-def test_watchers_are_told_once_of_everything() -> None:
-    """Who watches is told of the accounts that are there, and then of each that comes, changes and goes."""
+def test_watcher_is_notified_once_of_each_account_change() -> None:
+    """A watcher is notified of the existing accounts, and then of each addition, change and removal."""
     accounts, notes = Accounts(SecurityConfig(accounts=(AccountConfig("A"),))), Notes()
     accounts.watch(notes)
     assert notes.told == [("added", GLOBAL), ("added", "A"), ("added", "$SYS")]
@@ -62,7 +62,7 @@ def test_watchers_are_told_once_of_everything() -> None:
 
 
 def security(*names: str, jetstream: bool = True) -> SecurityConfig:
-    """Return accounts with a user of their name each, and one without JetStream besides."""
+    """Return the named accounts, each with a user of the same name, and the additional account OTHER."""
     limits = JetStreamLimits() if jetstream else None
     accounts = [AccountConfig(name, users=(UserConfig(name, "p"),), jetstream=limits) for name in names]
     other = AccountConfig("OTHER", users=(UserConfig("other", "p"),), jetstream=JetStreamLimits())
@@ -99,7 +99,7 @@ def stored(client: VirtualClient) -> object:
 
 @pytest.mark.req("CFG-JS-004", "CFG-RLD-002", "PRO-AUT-008")
 def test_an_account_that_comes_back_has_its_streams() -> None:
-    """A stream survives that its account is removed, or loses JetStream, and serves again when both are back."""
+    """A stream survives when its account is removed or loses JetStream, and works again once both are restored."""
     server = VirtualServer(BrokerOptions(security=security("A")))
     client = login(server, "A")
     ask(client, "STREAM.CREATE.S", CREATE)
@@ -116,8 +116,8 @@ def test_an_account_that_comes_back_has_its_streams() -> None:
 
 
 @pytest.mark.req("CFG-JS-004", "STR-SEQ-004")
-def test_an_account_that_is_unknown_at_a_start_keeps_its_files() -> None:
-    """Streams of an account that a server starts without are there when it starts with it again, and can be removed."""
+def test_account_missing_at_startup_keeps_its_streams() -> None:
+    """The streams of an account that is missing at startup return with the account and can then be deleted."""
     disk = MemoryDisk()
     server = VirtualServer(BrokerOptions(security=security("A")), disk=disk)
     client = login(server, "A")
@@ -135,8 +135,8 @@ def test_an_account_that_is_unknown_at_a_start_keeps_its_files() -> None:
 
 
 @pytest.mark.req("PRO-AUT-008", "PRO-ACC-015")
-def test_nobody_in_particular_survives_a_reload() -> None:
-    """Where only the system account has users, everybody else stays connected while one of those changes."""
+def test_anonymous_client_survives_a_system_user_reload() -> None:
+    """If only the system account has users, anonymous clients stay connected when one of those users changes."""
 
     def system(password: str) -> SecurityConfig:
         return SecurityConfig(accounts=(AccountConfig("$SYS", users=(UserConfig("admin", password),)),))
@@ -153,8 +153,8 @@ def test_nobody_in_particular_survives_a_reload() -> None:
 
 
 @pytest.mark.req("PRO-AUT-008", "PRO-LIV-004")
-def test_more_subscriptions_than_a_reload_leaves_end_the_connection() -> None:
-    """Who subscribed to more than the new limit allows is told so and closed; who did not stays."""
+def test_lowered_subscription_limit_closes_clients_above_it() -> None:
+    """A client with more subscriptions than the new limit gets an error and is closed. Other clients stay."""
 
     def limited(limit: int) -> SecurityConfig:
         limits = AccountLimits(max_subscriptions=limit)
@@ -173,8 +173,8 @@ def test_more_subscriptions_than_a_reload_leaves_end_the_connection() -> None:
 
 
 @pytest.mark.req("PRO-AUT-008", "PRO-ACC-006")
-def test_more_clients_than_a_reload_leaves_are_closed() -> None:
-    """Of more clients than the new limit of an account allows the youngest are told so and closed."""
+def test_lowered_connection_limit_closes_the_newest_clients() -> None:
+    """If an account has more clients than its new limit allows, the newest get an error and are closed."""
 
     def limited(limit: int) -> SecurityConfig:
         limits = AccountLimits(max_connections=limit)

@@ -1,4 +1,4 @@
-"""When clients learn how the server is reached."""
+"""When clients receive updated connect URLs."""
 
 from __future__ import annotations
 
@@ -10,10 +10,10 @@ from refjs.testing.virtual import VirtualServer
 
 
 @pytest.mark.req("PRO-INF-006", "PRO-INF-007")
-def test_nothing_comes_before_the_first_pong() -> None:
-    """A client that has sent CONNECT and not PING yet learns of other servers behind its PONG.
+def test_info_update_is_held_until_the_first_pong() -> None:
+    """A client that has sent CONNECT but no PING yet learns of other servers only after its first PONG.
 
-    The official Python client took an INFO before it for no answer, and stayed without a connection for ever.
+    The official Python client does not accept an INFO in place of that PONG, and would then never connect.
     """
     server = VirtualServer()
     client = server.connect()

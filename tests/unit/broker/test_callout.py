@@ -1,4 +1,4 @@
-"""Auth callout: what the service is told, and which of its answers count."""
+"""Auth callout: what the service receives, and which of its responses are accepted."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ PLAIN: Body = {"pub": {}, "sub": {}, "subs": -1, "data": -1, "payload": -1}
 
 
 class Service:
-    """A service that decides about users; ``answer`` returns what it publishes for a request's claims."""
+    """An auth callout service, with which a test reads requests and publishes responses."""
 
     def __init__(self, server: VirtualServer, client: VirtualClient, keys: ServerKeys | None = None) -> None:
         self.server = server
@@ -40,7 +40,7 @@ class Service:
         client.receive()
 
     def take(self) -> tuple[bytes, Body]:
-        """Return where to answer, and the claims of the request that arrived."""
+        """Return the reply subject and the claims of the request that has arrived."""
         head, _, rest = self.client.receive().partition(b"\r\n")
         words = head.split()
         body = rest[: int(words[-1])]
@@ -59,14 +59,14 @@ class Service:
 
 
 def request_body(request: Body) -> Body:
-    """Return what a request is about."""
+    """Return the ``nats`` object of a request's claims."""
     body = request["nats"]
     assert isinstance(body, dict)
     return body
 
 
 def response(request: Body, signer: Key = ISSUER, *, sub: str = "", aud: str = "", **body: str) -> bytes:
-    """Return the answer to a request; ``sub`` and ``aud`` replace the right ones."""
+    """Return a response to the request. ``sub`` and ``aud`` override the correct values."""
     about = request_body(request)
     claims = {"aud": aud or about["server_id"]["id"]}
     return token("authorization_response", sub or about["user_nkey"], signer, {"claims": claims, **body}).encode()
@@ -82,7 +82,7 @@ def user_of(
 
 
 def configured(*, xkey: str = "", allowed: tuple[str, ...] = ()) -> tuple[VirtualServer, ServerKeys]:
-    """Return a server with the accounts AUTH and APP, of which a service in AUTH decides about users."""
+    """Return a server with the accounts AUTH and APP, and with auth callout to a service in AUTH."""
     security = SecurityConfig(
         accounts=(
             AccountConfig("AUTH", users=(UserConfig("auth", "p"),)),
@@ -99,18 +99,18 @@ def configured(*, xkey: str = "", allowed: tuple[str, ...] = ()) -> tuple[Virtua
 
 
 def service(server: VirtualServer, keys: ServerKeys | None = None) -> Service:
-    """Let the service connect."""
+    """Connect the callout service."""
     return Service(server, login(server, "", None, user="auth", **{"pass": "p"}), keys)
 
 
 def ask(server: VirtualServer, **options: object) -> VirtualClient:
-    """Let a client connect that the server must ask about."""
+    """Connect a client that the callout service must authorize."""
     return login(server, "", None, **{"user": "bob", "pass": "x", **options})
 
 
 @pytest.mark.req("PRO-AUT-006")
-def test_the_service_is_told_who_asks() -> None:
-    """A request names server, client and CONNECT, is signed by the server, and runs out with the time to answer."""
+def test_request_describes_server_client_and_connect_options() -> None:
+    """A request describes the server, client and CONNECT, is signed by the server and expires at the auth timeout."""
     server, keys = configured()
     decider = service(server)
     client = ask(server, name="n", lang="py", version="1")
@@ -132,8 +132,8 @@ def test_the_service_is_told_who_asks() -> None:
 
 
 @pytest.mark.req("PRO-AUT-006")
-def test_the_service_puts_users_into_accounts() -> None:
-    """A user is in the account that the service names, with the rights and limits that it gives."""
+def test_response_sets_the_account_permissions_and_limits() -> None:
+    """A user joins the account that the service names, with the permissions and limits that the service grants."""
     server, _ = configured()
     decider = service(server)
     client = ask(server)
@@ -155,8 +155,8 @@ def test_the_service_puts_users_into_accounts() -> None:
 
 
 @pytest.mark.req("PRO-AUT-006")
-def test_users_of_the_service_are_not_asked_about() -> None:
-    """Those who are exempt get in, or do not, as configured; everybody else is decided about by the service."""
+def test_auth_users_bypass_the_callout() -> None:
+    """Exempt users are authenticated against the configuration, and all other users are sent to the service."""
     server, _ = configured()
     decider = service(server)
     assert login(server, "", None, user="auth", **{"pass": "wrong"}).receive() == VIOLATION
@@ -205,8 +205,8 @@ REFUSALS: dict[str, tuple[Callable[[Body], bytes], str]] = {
 
 @pytest.mark.req("PRO-AUT-006")
 @pytest.mark.parametrize("name", REFUSALS)
-def test_an_answer_that_does_not_count_refuses(name: str) -> None:
-    """Whatever is wrong with an answer, the client is refused in the usual words, and the log says why."""
+def test_invalid_or_error_response_rejects_the_client(name: str) -> None:
+    """After any faulty response, the client gets an authorization violation and the log gives the reason."""
     server, _ = configured()
     decider = service(server)
     client = ask(server)
@@ -219,8 +219,8 @@ def test_an_answer_that_does_not_count_refuses(name: str) -> None:
 
 
 @pytest.mark.req("PRO-AUT-006")
-def test_silence_refuses() -> None:
-    """Without an answer in the time there is for authentication, or without a service, the client is refused."""
+def test_client_is_rejected_when_the_callout_times_out() -> None:
+    """The client is rejected if no response arrives within the auth timeout, as when no service is connected."""
     server, _ = configured()
     client = ask(server)
     server.advance(SECOND - 1)
@@ -232,8 +232,8 @@ def test_silence_refuses() -> None:
 
 
 @pytest.mark.req("PRO-AUT-006")
-def test_late_answers_and_gone_clients_do_no_harm() -> None:
-    """An answer about a client that is gone, or was refused already, is nobody's."""
+def test_response_for_a_closed_client_is_ignored() -> None:
+    """A response for a client that has disconnected or has already been rejected is ignored."""
     server, _ = configured()
     decider = service(server)
     client = ask(server)
@@ -249,8 +249,8 @@ def test_late_answers_and_gone_clients_do_no_harm() -> None:
 
 
 @pytest.mark.req("PRO-AUT-004", "PRO-AUT-006")
-def test_delegated_users_end_as_well() -> None:
-    """A user whom the service let in must go when the user's claims end."""
+def test_callout_user_is_disconnected_when_its_jwt_expires() -> None:
+    """A user that the service authorized is disconnected when the user's claims expire."""
     server, _ = configured()
     decider = service(server)
     client = ask(server)
@@ -262,8 +262,8 @@ def test_delegated_users_end_as_well() -> None:
 
 @pytest.mark.req("PRO-AUT-006")
 @pytest.mark.parametrize(("allowed", "asked"), [((), True), (("APP",), True), (("AUTH",), False)])
-def test_configured_users_of_other_accounts_are_not_asked_about(allowed: tuple[str, ...], *, asked: bool) -> None:
-    """Where accounts are listed, configured users of all others get in as configured."""
+def test_users_outside_allowed_accounts_bypass_the_callout(allowed: tuple[str, ...], *, asked: bool) -> None:
+    """If allowed accounts are listed, configured users of other accounts are authenticated without the service."""
     server, _ = configured(allowed=allowed)
     decider = service(server)
     client = login(server, "", None, user="app", **{"pass": "p"})
@@ -273,8 +273,8 @@ def test_configured_users_of_other_accounts_are_not_asked_about(allowed: tuple[s
 
 
 @pytest.mark.req("PRO-AUT-006")
-def test_request_and_answer_may_be_sealed() -> None:
-    """With a key of the service requests come in sealed boxes; answers may, and one that does not open refuses."""
+def test_xkey_encrypts_requests_and_optionally_responses() -> None:
+    """With an xkey, requests are encrypted and responses may be. An undecryptable response rejects the client."""
     theirs = ServerKeys()
     server, ours = configured(xkey=theirs.xkey)
     decider = service(server, theirs)
@@ -294,7 +294,7 @@ def test_request_and_answer_may_be_sealed() -> None:
 
 
 class Delegated:
-    """Operator mode with an account whose service decides about its users."""
+    """An operator-mode server with an account that delegates authorization to a callout service."""
 
     def __init__(self, *allowed: str) -> None:
         self.world = World()
@@ -310,13 +310,13 @@ class Delegated:
         self.service = Service(self.server, client)
 
     def ask(self) -> VirtualClient:
-        """Let a sentinel connect."""
+        """Connect a client with sentinel credentials."""
         return login(self.server, self.world.user(user_key(), name="sentinel", bearer_token=True), None, user="bob")
 
 
 @pytest.mark.req("PRO-AUT-006")
-def test_an_account_may_claim_a_service() -> None:
-    """A user of such an account is decided about by its service, which signs users of the accounts it may use."""
+def test_operator_callout_assigns_users_only_to_allowed_accounts() -> None:
+    """The account's callout service authorizes its users, and may issue users only for the allowed accounts."""
     delegated = Delegated()
     for signer, expected in (
         (delegated.app, True),
@@ -339,8 +339,8 @@ def test_an_account_may_claim_a_service() -> None:
 
 
 @pytest.mark.req("PRO-AUT-006")
-def test_only_users_of_the_account_reach_its_service() -> None:
-    """Who shows no token, or one that does not hold, is refused without the service being asked."""
+def test_operator_callout_is_used_only_for_the_accounts_valid_users() -> None:
+    """A client with no JWT or with invalid credentials is rejected without a request to the service."""
     delegated = Delegated()
     assert login(delegated.server, "", None, user="bob").receive() == VIOLATION
     key = user_key()

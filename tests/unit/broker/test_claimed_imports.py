@@ -1,4 +1,4 @@
-"""Imports by claims come and go with what allows them: the exporter's claims, and the importer's activations."""
+"""An import in an account JWT works only while the exporter's claims and the importer's activation allow it."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.unit.broker.operator_world import NOW, World, login
 
 
 class Pair:
-    """The world's account imports ``x.a`` from ``exporter``, of whom the server knows what is in ``store``."""
+    """The world's account imports ``x.a`` from ``exporter``, whose claims the server reads from a claim store."""
 
     def __init__(self, activation: str = "", *, exports: list[object] | None = None) -> None:
         self.world, self.exporter = World(), account_key()
@@ -35,13 +35,13 @@ class Pair:
         return self.world.serve(store), store
 
     def importer(self, server: VirtualServer) -> VirtualClient:
-        """Let somebody subscribe to everything in the importing account."""
+        """Return a client of the importing account that subscribes to ``x.>``."""
         client = login(server, self.world.user(self.user), self.user)
         client.send(b"SUB x.> 1\r\n")
         return client
 
     def publish(self, server: VirtualServer) -> None:
-        """Let somebody publish in the exporting account."""
+        """Publish a message in the exporting account."""
         key: Key = user_key()
         client = login(server, user_token(key, self.exporter, claims={"iat": NOW}), key)
         client.send(b"PUB x.a 1\r\n!\r\n")
@@ -49,8 +49,8 @@ class Pair:
 
 
 @pytest.mark.req("PRO-AUT-016")
-def test_leave_to_import_ends() -> None:
-    """An import works until its activation runs out, and not a second longer."""
+def test_import_stops_when_its_activation_expires() -> None:
+    """An import works until its activation expires, and then stops."""
     pair = Pair(exports=[{"subject": "x.>", "type": "stream", "token_req": True}])
     body: dict[str, object] = {"subject": "x.a", "kind": "stream", "claims": {"exp": NOW + 5, "iat": NOW}}
     server, _ = pair.start(token("activation", pair.world.account.public, pair.exporter, body))
@@ -63,8 +63,8 @@ def test_leave_to_import_ends() -> None:
 
 
 @pytest.mark.req("PRO-AUT-015", "PRO-ACC-002")
-def test_an_exporter_may_come_late() -> None:
-    """An import begins to work when the claims of the exporter are there, and ends when they allow it no more."""
+def test_import_follows_changes_to_the_exporters_claims() -> None:
+    """An import starts to work when the exporter's claims arrive, and stops when they no longer allow it."""
     pair = Pair()
     server, store = pair.start()
     client = pair.importer(server)
@@ -83,8 +83,8 @@ def test_an_exporter_may_come_late() -> None:
 
 
 @pytest.mark.req("CFG-RLD-002")
-def test_a_reload_takes_only_those_claims_anew_that_are_others() -> None:
-    """The importer's token is the same and is not read again; its import follows the exporter's new one."""
+def test_reload_updates_only_changed_account_claims() -> None:
+    """The importer's unchanged JWT is not read again, but its import follows the exporter's new JWT."""
     pair = Pair(exports=[])
     server, store = pair.start()
     client = pair.importer(server)

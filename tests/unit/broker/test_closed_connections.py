@@ -1,4 +1,4 @@
-"""What is remembered of connections that are gone: what monitoring shows of them, and little besides."""
+"""The server keeps little more of a closed connection than the monitoring endpoints show."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _CONNECT = (
 
 
 def _visit(server: VirtualServer, number: int, subscriptions: int) -> None:
-    """Let a client come, subscribe and go."""
+    """Connect a client, subscribe and disconnect."""
     client = server.connect()
     client.send(_CONNECT % number)
     client.send(b"".join([b"SUB orders.%d.item.%d %d\r\n" % (number, n, n) for n in range(subscriptions)]))
@@ -26,7 +26,7 @@ def _visit(server: VirtualServer, number: int, subscriptions: int) -> None:
 
 
 def _bytes_each(subscriptions: int, *, visits: int = 100) -> int:
-    """Return how much memory each client that is gone keeps."""
+    """Return the memory that the server retains for each closed connection, in bytes."""
     server = VirtualServer(BrokerOptions(jetstream=False))
     for number in range(10):
         _visit(server, number, subscriptions)
@@ -43,8 +43,8 @@ def _bytes_each(subscriptions: int, *, visits: int = 100) -> int:
 
 @pytest.mark.req("EVT-MON-010")
 @pytest.mark.long
-def test_little_is_kept_of_a_connection_that_is_gone() -> None:
-    """A connection that is gone keeps less than 800 bytes, and 40 for each of at most 64 subscriptions."""
+def test_closed_connection_retains_bounded_memory() -> None:
+    """A closed connection retains under 800 bytes, plus 40 bytes for each of at most 64 subscriptions."""
     bare = _bytes_each(0)
 
     assert bare < 800
@@ -53,8 +53,8 @@ def test_little_is_kept_of_a_connection_that_is_gone() -> None:
 
 
 @pytest.mark.req("EVT-MON-010")
-def test_nothing_alive_is_kept_by_what_is_remembered() -> None:
-    """The account that a client was in is free to go, however long the client is remembered."""
+def test_closed_connection_record_references_no_live_objects() -> None:
+    """The record of a closed connection does not keep the client's account alive."""
     server = VirtualServer(BrokerOptions(jetstream=False))
     _visit(server, 1, 3)
     gone = server.broker.clients.closed.all()[0]
@@ -64,8 +64,8 @@ def test_nothing_alive_is_kept_by_what_is_remembered() -> None:
 
 
 @pytest.mark.req("EVT-MON-010")
-def test_subscriptions_are_shown_as_they_were() -> None:
-    """Subject, queue, id, deliveries and the limit of a subscription are shown as they were at the end."""
+def test_connz_lists_subscriptions_of_a_closed_connection() -> None:
+    """Each subscription's subject, queue, ID, message count and limit are shown as they were at the close."""
     server = VirtualServer()
     client = server.connect()
     client.send(

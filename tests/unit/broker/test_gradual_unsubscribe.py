@@ -1,4 +1,4 @@
-"""A client with very many subscriptions that leaves: nobody waits until all of them have ended."""
+"""When a client with very many subscriptions disconnects, removing them does not block other clients."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from refjs.testing.virtual import VirtualServer
 COUNT = 5000
 
 
-def test_many_subscriptions_end_in_several_turns() -> None:
-    """Each turn ends some; others are served in between, and at last nothing is left."""
+def test_many_subscriptions_are_removed_over_several_turns() -> None:
+    """Each turn removes some subscriptions until none remain, and other clients are served in between."""
     server = VirtualServer(BrokerOptions(jetstream=False))
     before = len(server.broker.accounts.default)
     client, other = server.connect(), server.connect()
@@ -34,8 +34,8 @@ def test_many_subscriptions_end_in_several_turns() -> None:
     assert gone.num_subs == COUNT
 
 
-def test_few_subscriptions_end_at_once() -> None:
-    """Of a client with few of them nothing is left when its turn ends."""
+def test_few_subscriptions_are_removed_on_disconnect() -> None:
+    """A client's few subscriptions are all removed in the turn in which it disconnects."""
     server = VirtualServer(BrokerOptions(jetstream=False))
     before = len(server.broker.accounts.default)
     client = server.connect()

@@ -1,4 +1,4 @@
-"""A password that takes time to check holds nobody up but the one who gave it (PRO-AUT-002)."""
+"""A slow password check delays only the client that sent the password (PRO-AUT-002)."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ ONE, TWO = ConnId(1), ConnId(2)
 
 
 class Talk:
-    """A broker that asks for its checks, and what it does about what is said to it."""
+    """A broker that delegates password checks to its caller, with two open connections."""
 
     def __init__(self) -> None:
         options = BrokerOptions(security=SECURITY, passwords_outside=True, jetstream=False)
@@ -55,7 +55,7 @@ def login(user: str, password: str) -> bytes:
 
 @pytest.mark.req("PRO-AUT-002")
 def test_others_are_served_while_a_password_is_checked() -> None:
-    """What the client sends waits for the outcome; another client is answered at once."""
+    """The client's operations wait for the result of the check, while another client is answered at once."""
     talk = Talk()
     asked = talk.say(ONE, login("a", "secret") + b"PING\r\n")
     assert asked == [CheckPassword(ONE, HASH.encode(), b"secret")]
@@ -66,8 +66,8 @@ def test_others_are_served_while_a_password_is_checked() -> None:
 
 
 @pytest.mark.req("PRO-AUT-002", "PRO-CON-011")
-def test_a_wrong_password_is_refused_when_that_is_known() -> None:
-    """A password that turns out wrong ends the connection, and nothing of what waited is done."""
+def test_failed_password_check_closes_the_connection() -> None:
+    """A wrong password closes the connection, and none of the queued operations is performed."""
     talk = Talk()
     talk.say(ONE, login("a", "x") + b"PING\r\n")
     effects = talk.broker.step(PasswordChecked(ONE, matches=False), 0)
@@ -81,8 +81,8 @@ def test_a_wrong_password_is_refused_when_that_is_known() -> None:
     [(b"PUB x 1000000\r\n%b\r\n" % bytes(1_000_000), 9), (b"PING\r\n" * 7_000, 10)],
     ids=["bytes", "operations"],
 )
-def test_little_is_kept_of_what_a_stranger_sends(data: bytes, times: int) -> None:
-    """Who sends more than 8 MiB, or very many operations, before the password is checked has waited long enough."""
+def test_sending_too_much_before_authentication_closes_the_client(data: bytes, times: int) -> None:
+    """A client that sends over 8 MiB or very many operations during the check gets an authentication timeout."""
     talk = Talk()
     talk.say(ONE, login("a", "secret"))
     operations = Parser().feed(data)
@@ -94,8 +94,8 @@ def test_little_is_kept_of_what_a_stranger_sends(data: bytes, times: int) -> Non
 
 
 @pytest.mark.req("PRO-AUT-002", "PRO-CON-009")
-def test_who_says_again_who_it_is_may_send_as_much_again() -> None:
-    """What waited for an earlier CONNECT does not count when a later one is decided."""
+def test_each_connect_resets_the_pending_input_limit() -> None:
+    """Input that was queued behind an earlier CONNECT does not count against the limit for a later one."""
     talk = Talk()
     for _ in range(3):
         assert len(talk.say(ONE, login("a", "secret"))) == 1
@@ -103,8 +103,8 @@ def test_who_says_again_who_it_is_may_send_as_much_again() -> None:
         talk.broker.step(PasswordChecked(ONE, matches=True), 0)
 
 
-def test_an_outcome_for_nobody_changes_nothing() -> None:
-    """A connection that is gone when its password is known to be right stays gone."""
+def test_check_result_for_a_closed_connection_is_ignored() -> None:
+    """A successful password check has no effect if the connection has already closed."""
     talk = Talk()
     talk.say(ONE, login("a", "secret"))
     talk.broker.step(ConnectionClosed(ONE, "Client Closed"), 0)
@@ -112,8 +112,8 @@ def test_an_outcome_for_nobody_changes_nothing() -> None:
 
 
 @pytest.mark.req("PRO-AUT-002", "PRO-ACC-009")
-def test_what_waited_is_said_by_who_said_it() -> None:
-    """A request that waited for its password is answered about that user, and what comes later is nobody's."""
+def test_queued_request_runs_as_the_authenticated_user() -> None:
+    """A request queued during the check is answered for that user, and the router's current client is then cleared."""
     talk = Talk()
     ask = b"SUB in 1\r\nPUB $SYS.REQ.USER.INFO in 0\r\n\r\n"
     talk.say(ONE, login("a", "secret") + ask)
@@ -125,8 +125,8 @@ def test_what_waited_is_said_by_who_said_it() -> None:
 
 @pytest.mark.req("PRO-AUT-002")
 @pytest.mark.flaky(reruns=2)  # real sockets
-def test_the_server_checks_beside_its_loop() -> None:
-    """Over a socket the password of a hash gets in, and the hash itself does not."""
+def test_real_server_accepts_the_password_but_not_its_hash() -> None:
+    """Over a real socket, the password that matches a hash is accepted and the hash itself is rejected."""
     with InProcessServer(ServerOptions(host="127.0.0.1", port=RANDOM_PORT, security=SECURITY)) as server:
         address = ("127.0.0.1", server.port)
         pong, refused = Answer(b"PONG\r\n", closed=False), Answer(b"-ERR 'Authorization Violation'\r\n", closed=True)
@@ -137,8 +137,8 @@ def test_the_server_checks_beside_its_loop() -> None:
 
 @pytest.mark.req("PRO-AUT-002", "LEAF-AUT-001")
 @pytest.mark.parametrize("matches", [True, False])
-def test_the_password_of_a_leaf_is_checked_elsewhere_too(*, matches: bool) -> None:
-    """A leaf node is let in, or refused, when its password has been checked; nobody waits for that."""
+def test_leaf_password_check_does_not_block_other_clients(*, matches: bool) -> None:
+    """A leaf node is accepted or rejected once its password has been checked, and other clients do not wait."""
     talk, leaf = Talk(), ConnId(3)
     talk.broker.step(LeafOpened(leaf, "127.0.0.1", 1), 0)
     connect = b'CONNECT {"user":"a","pass":"secret","server_id":"L","name":"L","version":"2.15.1"}\r\n'
@@ -152,8 +152,8 @@ def test_the_password_of_a_leaf_is_checked_elsewhere_too(*, matches: bool) -> No
 
 
 @pytest.mark.req("PRO-AUT-002", "LEAF-AUT-001")
-def test_a_leaf_has_one_password_checked() -> None:
-    """Who sends CONNECT again before the first one is decided is closed, and nobody looks at what else it said."""
+def test_leaf_repeating_connect_during_the_check_is_closed() -> None:
+    """A leaf node that repeats CONNECT during the check is closed, and the rest of its input is ignored."""
     talk, leaf = Talk(), ConnId(3)
     talk.broker.step(LeafOpened(leaf, "127.0.0.1", 1), 0)
     effects = talk.broker.step(LeafReceived(leaf, LeafParser().feed(b'CONNECT {"user":"a","pass":"x"}\r\n' * 3)), 0)
@@ -162,8 +162,8 @@ def test_a_leaf_has_one_password_checked() -> None:
 
 
 @pytest.mark.req("PRO-AUT-002", "PRO-AUT-008")
-def test_a_second_login_gets_nothing_that_a_reload_has_taken_away_meanwhile() -> None:
-    """A client that is in, and whose other password is being checked while that user changes, is refused."""
+def test_second_login_is_rejected_if_a_reload_changes_its_user() -> None:
+    """A logged-in client's second CONNECT is rejected if a reload changes that user during the password check."""
     talk = Talk()
     talk.say(ONE, login("b", "plain"))
     talk.say(ONE, login("a", "secret") + b"SUB x 1\r\nPUB x 0\r\n\r\n")

@@ -1,4 +1,4 @@
-"""A reload costs in proportion to what has changed, and what it takes away is gone at once, however much it is."""
+"""A reload's cost is proportional to what changed, and revoked permissions apply at once however many there are."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def _reload(server: VirtualServer, tenants: list[AccountConfig], hub: AccountCon
 
 
 def _serve(tenants: list[AccountConfig]) -> tuple[VirtualServer, list[VirtualClient]]:
-    """Return a server that works in parts, and a client with ten subscriptions for each tenant."""
+    """Return a server that works incrementally, and a client with ten subscriptions for each tenant."""
     security = SecurityConfig(accounts=(_HUB, *tenants))
     server = VirtualServer(BrokerOptions(security=security, jetstream=False, incremental=True))
     return server, [enter(server, tenant.users[0].name, *_SUBS) for tenant in tenants]
@@ -68,7 +68,7 @@ def _serve(tenants: list[AccountConfig]) -> tuple[VirtualServer, list[VirtualCli
 def _calls_of_one_change(count: int, changed: AccountConfig) -> int:
     tenants = _tenants(count)
     server, _ = _serve(tenants)
-    _reload(server, tenants)  # what is loaded for the first one does not count
+    _reload(server, tenants)  # excludes the one-time cost of the first reload
     return count_calls(lambda: _reload(server, [changed, *tenants[1:]]))
 
 
@@ -84,8 +84,8 @@ def _calls_of_one_change(count: int, changed: AccountConfig) -> int:
     ids=["user", "limit", "imports", "another account"],
 )
 @_counts_calls
-def test_what_has_not_changed_costs_little(changed: AccountConfig) -> None:
-    """An account that stays as it is, with its user, its imports and its client, takes a few calls of a reload."""
+def test_unchanged_accounts_add_little_to_the_cost_of_a_reload(changed: AccountConfig) -> None:
+    """An unchanged account, with its user, imports and client, adds only a few function calls to a reload."""
     few, many = _calls_of_one_change(10, changed), _calls_of_one_change(60, changed)
 
     assert (many - few) / 50 < 20
@@ -93,8 +93,8 @@ def test_what_has_not_changed_costs_little(changed: AccountConfig) -> None:
 
 @pytest.mark.req("CFG-RLD-002", "PRO-ACC-002")
 @_counts_calls
-def test_accounts_that_change_together_are_connected_once() -> None:
-    """Where each account imports from the one before it, and all exports change, twice as many cost twice as much."""
+def test_reload_of_chained_imports_is_linear_in_accounts() -> None:
+    """If each account imports from the previous one and all exports change, the cost is linear in the accounts."""
 
     def chain(count: int, subject: str) -> list[AccountConfig]:
         imports = [(StreamImport(f"T{max(number - 1, 0)}", "a.b"),) * bool(number) for number in range(count)]
@@ -112,8 +112,8 @@ def test_accounts_that_change_together_are_connected_once() -> None:
 
 @pytest.mark.req("CFG-RLD-003")
 @_counts_calls
-def test_limits_that_stay_concern_no_client() -> None:
-    """A reload that leaves the limits of clients as they are looks at none of them."""
+def test_reload_with_unchanged_limits_visits_no_clients() -> None:
+    """A reload that does not change the client limits does no work for each client."""
 
     def calls(count: int) -> int:
         server, _ = _serve(_tenants(count))
@@ -125,8 +125,8 @@ def test_limits_that_stay_concern_no_client() -> None:
 
 
 @pytest.mark.req("PRO-AUT-008")
-def test_forbidden_subscriptions_end_in_parts_and_receive_nothing_meanwhile() -> None:
-    """The last client is told some turns later, and from the reload on gets nothing by a route that was known."""
+def test_denied_subscriptions_get_no_messages_while_awaiting_removal() -> None:
+    """The last client is notified several turns after the reload, but gets nothing meanwhile from a cached route."""
     server, clients = _serve(_tenants())
     hub = enter(server, "hub", "PUB news.1 0", "")
     assert all(client.receive() == b"MSG news.1 1 0\r\n\r\n" for client in clients)
@@ -142,8 +142,8 @@ def test_forbidden_subscriptions_end_in_parts_and_receive_nothing_meanwhile() ->
 
 
 @pytest.mark.req("PRO-AUT-008", "PRO-DLV-002")
-def test_a_member_that_is_forbidden_takes_nothing_from_its_group() -> None:
-    """While its subscription waits for its end, the other member of the group gets every message."""
+def test_denied_queue_member_takes_no_messages_from_its_group() -> None:
+    """While the denied subscription awaits removal, the other member of the queue group gets every message."""
     mixed = replace(_tenant(_TENANTS), users=(UserConfig("a", "a"), UserConfig("b", "b")))
     server, _ = _serve([*_tenants(), mixed])
     stays, goes = enter(server, "a", "SUB news.q crew 1"), enter(server, "b", "SUB news.q crew 1")
@@ -156,8 +156,8 @@ def test_a_member_that_is_forbidden_takes_nothing_from_its_group() -> None:
 
 
 @pytest.mark.req("PRO-AUT-008")
-def test_a_client_that_speaks_is_held_to_its_new_permissions_first() -> None:
-    """Before its turn has come it may not publish, and learns of its subscriptions ahead of any answer."""
+def test_new_permissions_apply_before_a_clients_next_operation() -> None:
+    """A client that the reload has not reached cannot publish, and gets its subscription errors before any reply."""
     server, clients = _serve(_tenants())
     _reload(server, _tenants(permissions=_NO_NEWS))
 
@@ -170,8 +170,8 @@ def test_a_client_that_speaks_is_held_to_its_new_permissions_first() -> None:
 
 @pytest.mark.req("PRO-AUT-008", "PRO-PRM-004")
 @pytest.mark.parametrize("permissions", [None, Permissions(subscribe=SubjectRule(deny=("other",)))])
-def test_what_a_reload_allows_arrives_at_once(permissions: Permissions | None) -> None:
-    """A wildcard gets what was denied to it before, though it has not been looked at yet."""
+def test_newly_allowed_subject_is_delivered_immediately(permissions: Permissions | None) -> None:
+    """A wildcard subscription receives a previously denied subject before the reload has reached its client."""
     server, _ = _serve(_tenants())
     client, other = enter(server, "t0", "SUB * 1"), enter(server, "t0", "SUB x 1")
     tenants = _tenants(permissions=Permissions())
@@ -183,8 +183,8 @@ def test_what_a_reload_allows_arrives_at_once(permissions: Permissions | None) -
 
 
 @pytest.mark.req("PRO-AUT-008")
-def test_a_second_reload_brings_no_subscription_back() -> None:
-    """What the first one forbade ends, though the second one allows it before its turn has come."""
+def test_second_reload_does_not_restore_denied_subscriptions() -> None:
+    """A subscription that one reload denies is removed, even if a second reload allows it before the removal."""
     server, clients = _serve(_tenants())
     _reload(server, _tenants(permissions=_NO_NEWS))
     clients.pop().close()
@@ -196,7 +196,7 @@ def test_a_second_reload_brings_no_subscription_back() -> None:
 
 @pytest.mark.req("PRO-AUT-008", "PRO-ACC-006")
 def test_forbidden_subscriptions_do_not_count_against_a_new_limit() -> None:
-    """A client stays whose subscriptions are few enough without those that the same reload ends."""
+    """A client stays connected if it is within the new limit once the reload has removed its denied subscriptions."""
     server, clients = _serve(_tenants())
     limits = AccountLimits(max_subscriptions=1)
     _reload(server, [replace(tenant, limits=limits) for tenant in _tenants(permissions=_NO_NEWS)])
@@ -205,8 +205,8 @@ def test_forbidden_subscriptions_do_not_count_against_a_new_limit() -> None:
 
 
 @pytest.mark.req("PRO-AUT-008", "PRO-PRM-006")
-def test_no_request_from_before_a_reload_may_be_answered() -> None:
-    """Leave to respond ends with a reload, also for a user of which nothing changes."""
+def test_reload_revokes_pending_response_permissions() -> None:
+    """A reload ends the permission to respond to earlier requests, even for a user that did not change."""
     tenants = _tenants(2)
     server, clients = _serve(tenants)
     enter(server, "hub", "PUB news.1 back 0", "")

@@ -1,4 +1,4 @@
-"""Leafs in operator mode: let in by a signed token, and gone when it holds no more."""
+"""Leaf nodes in operator mode are authenticated by a JWT, and are disconnected when it is no longer valid."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ LEAF = ConnId(900)
 
 
 def sent(effects: list[Effect]) -> bytes:
-    """Return what goes to the leaf."""
+    """Return the bytes that are sent to the leaf node."""
     return b"".join(effect.data for effect in effects if isinstance(effect, Send) and effect.conn == LEAF)
 
 
 def came(server: VirtualServer, token: str, key: Key) -> bytes:
-    """Return the answer to a leaf that shows ``token`` and signs with ``key``."""
+    """Return the response to a leaf node that presents ``token`` and signs the nonce with ``key``."""
     broker, now = server.broker, server.now
     greeting = json.loads(sent(broker.step(LeafOpened(LEAF, "leaf", 1), now)).removeprefix(b"INFO "))
     record = {"name": "leaf", "jwt": token, "sig": encode_part(key.sign(greeting["nonce"].encode()))}
@@ -32,7 +32,7 @@ def came(server: VirtualServer, token: str, key: Key) -> bytes:
 
 @pytest.mark.req("LEAF-AUT-001", "PRO-AUT-004")
 def test_a_token_lets_a_leaf_in_until_it_is_revoked() -> None:
-    """A leaf comes into the account of its user; the account's next token may name it no more."""
+    """A leaf node joins its user's account, and is disconnected when a new account JWT revokes the user."""
     world, key = World(), user_key()
     server = world.serve()
     assert b'"remote_account":"%b"' % world.account.public.encode() in came(server, world.user(key), key)
@@ -45,8 +45,8 @@ def test_a_token_lets_a_leaf_in_until_it_is_revoked() -> None:
 
 
 @pytest.mark.req("PRO-AUT-004")
-def test_a_leaf_goes_when_its_token_expires() -> None:
-    """It is told why."""
+def test_leaf_is_disconnected_when_its_jwt_expires() -> None:
+    """The server sets a timer for the expiry of the JWT and then closes the link."""
     world, key = World(), user_key()
     server = world.serve()
     token = world.user(key, claims={"iat": NOW - 30, "exp": NOW + 60})

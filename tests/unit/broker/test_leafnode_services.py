@@ -1,4 +1,4 @@
-"""Leaf nodes: services and accounts across a link: JetStream by domain, mappings, the system account."""
+"""Services and accounts across a leaf node link: JetStream domains, mappings and the system account."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from tests.support.leafnode_net import Client, Net, Server, crossed
 
 
 @pytest.mark.req("LEAF-DOM-001", "CLU-DOM-001", "LEAF-MSG-003")
-def test_jetstream_of_the_other_side_is_reached_by_its_domain() -> None:
-    """Streams and consumers of a hub serve clients of its leaf, acknowledgements included."""
+def test_leaf_client_uses_hub_jetstream_through_its_domain() -> None:
+    """A leaf's clients can use the hub's streams and consumers, including acknowledgements."""
     net = Net()
     hub, leaf = net.server("hub", "hub"), net.server("leaf", "leaf")
     net.join(leaf, hub)
@@ -33,8 +33,8 @@ def test_jetstream_of_the_other_side_is_reached_by_its_domain() -> None:
 
 
 @pytest.mark.req("LEAF-PRM-004", "LEAF-DOM-001", "STR-API-019")
-def test_each_side_keeps_its_own_jetstream() -> None:
-    """A plain request is answered at home, and so is a message of a bucket; the other side's has its domain's name."""
+def test_requests_without_a_domain_prefix_stay_local() -> None:
+    """API requests and KV writes without a domain prefix stay local. The prefix reaches the other side."""
     net = Net()
     hub, leaf = net.server("hub", "hub"), net.server("leaf", "leaf")
     net.join(leaf, hub)
@@ -64,8 +64,8 @@ def test_an_empty_default_domain_shares_jetstream(*, on_hub: bool, on_leaf: bool
 
 
 @pytest.mark.req("CLU-DOM-002", "STR-MIR-001")
-def test_a_stream_of_another_domain_is_named_by_its_api() -> None:
-    """A mirror finds its origin by the prefix of the domain's API; the short form is one that clients translate."""
+def test_cross_domain_mirror_needs_the_external_api_prefix() -> None:
+    """A mirror finds its origin by the domain's API prefix. The ``domain`` shorthand is for clients to translate."""
     net = Net()
     hub, leaf = net.server("hub", "hub"), net.server("leaf", "leaf")
     net.join(leaf, hub)
@@ -88,7 +88,7 @@ def test_a_stream_of_another_domain_is_named_by_its_api() -> None:
 
 @pytest.mark.req("LEAF-MSG-005", "PRO-ACC-005")
 def test_messages_of_a_leaf_are_mapped_by_the_hub() -> None:
-    """The source of a mapping is told as interest; what comes on it goes to the destination, groups included."""
+    """The hub advertises a mapping's source as interest, and delivers to the destination, including queue groups."""
     net = Net()
     mapped = AccountConfig("$G", mappings=(MappingConfig("src", (MapTarget("dst"),)),))
     hub, leaf = net.server("hub", security=SecurityConfig((mapped,))), net.server("leaf")
@@ -100,8 +100,8 @@ def test_messages_of_a_leaf_are_mapped_by_the_hub() -> None:
 
 
 @pytest.mark.req("STR-API-012", "CLU-DOM-004")
-def test_an_account_without_jetstream_is_silent_where_it_has_leafs() -> None:
-    """Its requests are refused as long as nobody else could answer them."""
+def test_account_with_leafs_gets_no_jetstream_disabled_error() -> None:
+    """An account without JetStream gets an error only while it has no leaf node that could answer instead."""
     net = Net()
     accounts = (AccountConfig("A", users=(UserConfig("a", "a"),)), AccountConfig("B", jetstream=JetStreamLimits()))
     hub, leaf = net.server("hub", "hub", SecurityConfig(accounts)), net.server("leaf")
@@ -113,8 +113,8 @@ def test_an_account_without_jetstream_is_silent_where_it_has_leafs() -> None:
 
 
 @pytest.mark.req("EVT-SYS-004")
-def test_the_system_account_hears_of_leafs() -> None:
-    """A leaf that comes and goes is told like a client, as what it is."""
+def test_leaf_connect_and_disconnect_publish_system_events() -> None:
+    """A leaf node's connect and disconnect events are like a client's, with the kind ``Leafnode``."""
     net = Net()
     system = AccountConfig("SYS", users=(UserConfig("sys", "sys"),))
     account = AccountConfig("B", users=(UserConfig("bb", "bb"),))
@@ -132,8 +132,8 @@ def test_the_system_account_hears_of_leafs() -> None:
 
 
 @pytest.mark.req("LEAF-DOM-002")
-def test_servers_are_asked_across_a_link_of_system_accounts() -> None:
-    """Each answers for itself; over a link of other accounts nobody is asked."""
+def test_system_requests_cross_only_system_account_links() -> None:
+    """Both servers answer across a link between system accounts. A link between other accounts forwards no request."""
     net = Net()
     security = SecurityConfig((AccountConfig("SYS", users=(UserConfig("sys", "sys"),)),), system_account="SYS")
     hub, leaf = net.server("hub", security=security), net.server("leaf", security=security)
@@ -157,8 +157,8 @@ def with_stream(net: Net, name: str) -> Server:
 
 
 @pytest.mark.req("CLU-DOM-006")
-def test_plain_subjects_are_not_kept_apart_by_domains() -> None:
-    """Streams of both domains take a message on the subject that both listen to, and both say so, the nearer first."""
+def test_streams_in_both_domains_ack_a_shared_subject() -> None:
+    """If streams in two domains listen on one subject, both acknowledge a message, and the local one does so first."""
     net = Net()
     hub, leaf = with_stream(net, "hub"), with_stream(net, "leaf")
     net.join(leaf, hub)
@@ -169,8 +169,8 @@ def test_plain_subjects_are_not_kept_apart_by_domains() -> None:
 
 
 @pytest.mark.req("CLU-DOM-005")
-def test_advisories_cross_with_their_domain() -> None:
-    """Who watches JetStream at the hub hears of the leaf's too."""
+def test_leaf_advisories_reach_the_hub_with_their_domain() -> None:
+    """A subscriber to JetStream advisories on the hub also receives the leaf's advisories."""
     net = Net()
     hub, leaf = net.server("hub", "hub"), net.server("leaf", "leaf")
     net.join(leaf, hub)

@@ -1,4 +1,4 @@
-"""Leaf nodes: what crosses a link between two brokers, and what does not."""
+"""Leaf nodes: which interest and messages cross a link between two brokers."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def pair(net: Net, remote: LeafRemoteOptions | None = None) -> tuple[Server, Ser
 
 @pytest.mark.req("LEAF-INT-001", "LEAF-MSG-001")
 def test_messages_reach_subscribers_on_the_other_side() -> None:
-    """What is published on one side is delivered on the other, both ways, with reply and headers."""
+    """Messages cross the link in both directions with their reply subjects and headers."""
     hub, leaf = pair(Net())
     for here, there in permutations((hub, leaf)):
         subscriber = there.client(b"SUB foo.* 7")
@@ -43,8 +43,8 @@ def test_messages_reach_subscribers_on_the_other_side() -> None:
 
 
 @pytest.mark.req("LEAF-INT-001", "LEAF-OPS-002")
-def test_only_the_first_and_last_of_a_kind_is_told() -> None:
-    """Of plain subscriptions the first and the last are told, of a group every change of its size."""
+def test_interest_updates_cover_first_last_and_queue_size() -> None:
+    """Only the first and last plain subscription are advertised, but every change of a queue group's size is."""
     net = Net()
     hub, leaf = net.server("hub"), net.server("leaf")
     here, _ = net.join(leaf, hub)
@@ -57,8 +57,8 @@ def test_only_the_first_and_last_of_a_kind_is_told() -> None:
 
 
 @pytest.mark.req("LEAF-OPS-003", "LEAF-MSG-001")
-def test_one_message_crosses_once_for_everybody() -> None:
-    """Plain subscribers and groups behind one link share one message, which names the groups."""
+def test_message_crosses_the_link_once_for_all_subscribers() -> None:
+    """Plain subscribers and queue groups behind one link share one message, which lists the groups."""
     net = Net()
     hub, leaf = net.server("hub"), net.server("leaf")
     _, there = net.join(leaf, hub)
@@ -72,7 +72,7 @@ def test_one_message_crosses_once_for_everybody() -> None:
 
 
 @pytest.mark.req("LEAF-MSG-002")
-def test_a_group_prefers_its_members_at_hand() -> None:
+def test_queue_group_prefers_local_members() -> None:
     """A member on the publisher's side gets the message; once it is gone, one on the other side does."""
     hub, leaf = pair(Net())
     near, far = hub.client(b"SUB job w 1"), leaf.client(b"SUB job w 1")
@@ -85,7 +85,7 @@ def test_a_group_prefers_its_members_at_hand() -> None:
 
 @pytest.mark.req("LEAF-MSG-004")
 def test_requests_are_answered_across_a_link() -> None:
-    """A responder on either side answers; where nobody has interest, the requester's own server says so at once."""
+    """A responder on either side answers. If there is no interest, the local server sends a no-responders status."""
     hub, leaf = pair(Net())
     for here, there in permutations((hub, leaf)):
         responder, requester = there.client(b"SUB svc 1"), here.client(b"SUB inbox.1 9", b"PUB svc inbox.1 1", b"q")
@@ -98,8 +98,8 @@ def test_requests_are_answered_across_a_link() -> None:
 
 
 @pytest.mark.req("LEAF-INT-004")
-def test_auto_unsubscribe_does_not_cross() -> None:
-    """The other side sends on until it is told that interest ended, which the last delivery brings about."""
+def test_auto_unsubscribe_withdraws_interest_after_last_delivery() -> None:
+    """The remote side is not told the limit, and keeps sending until the last delivery withdraws the interest."""
     net = Net()
     hub, leaf = net.server("hub"), net.server("leaf")
     _, there = net.join(leaf, hub)
@@ -111,8 +111,8 @@ def test_auto_unsubscribe_does_not_cross() -> None:
 
 
 @pytest.mark.req("LEAF-INT-002", "LEAF-MSG-001")
-def test_leafs_of_one_hub_hear_one_another() -> None:
-    """Interest and messages go from leaf to leaf over the hub, once, and never back."""
+def test_hub_forwards_interest_and_messages_between_leafs() -> None:
+    """Interest and messages travel from leaf to leaf through the hub once, and are not echoed back."""
     net = Net()
     hub, one, two = net.server("hub"), net.server("one"), net.server("two")
     _, of_one = net.join(one, hub)
@@ -126,8 +126,8 @@ def test_leafs_of_one_hub_hear_one_another() -> None:
 
 
 @pytest.mark.req("LEAF-INT-002")
-def test_leafs_of_one_cluster_do_not_hear_one_another() -> None:
-    """Servers that name the same cluster get nothing of each other over their hub."""
+def test_hub_does_not_forward_between_leafs_of_one_cluster() -> None:
+    """Leaf nodes with the same cluster name do not receive each other's messages through their hub."""
     net = Net()
     hub = net.server("hub")
     one, two = net.server("one"), net.server("two")
@@ -142,8 +142,8 @@ def test_leafs_of_one_cluster_do_not_hear_one_another() -> None:
 
 
 @pytest.mark.req("LEAF-INT-002")
-def test_two_hubs_of_one_leaf_do_not_hear_one_another() -> None:
-    """A leaf does not tell one hub what another is interested in, but its own leafs it does."""
+def test_leaf_does_not_forward_between_its_two_hubs() -> None:
+    """A leaf passes a hub's interest to its own leaf nodes, but not to its other hub."""
     net = Net()
     left, right, middle, below = net.server("l"), net.server("r"), net.server("m"), net.server("b")
     net.join(middle, left)
@@ -158,8 +158,8 @@ def test_two_hubs_of_one_leaf_do_not_hear_one_another() -> None:
 
 @pytest.mark.req("LEAF-INT-003")
 @pytest.mark.parametrize("asked_by_leaf", [True, False])
-def test_an_isolated_leaf_does_not_hear_of_others(*, asked_by_leaf: bool) -> None:
-    """It is told of the hub's clients alone; the others hear of it."""
+def test_isolated_leaf_gets_no_interest_from_other_leafs(*, asked_by_leaf: bool) -> None:
+    """An isolated leaf receives only the interest of the hub's clients. Other leaf nodes still receive its interest."""
     net = Net()
     hub = net.server("hub", leaf=replace(OF_LEAF_PORT, isolate=not asked_by_leaf))
     other, alone = net.server("other"), net.server("alone")
@@ -172,7 +172,7 @@ def test_an_isolated_leaf_does_not_hear_of_others(*, asked_by_leaf: bool) -> Non
 
 @pytest.mark.req("LEAF-PRM-003")
 def test_denied_imports_and_exports_do_not_cross() -> None:
-    """What the leaf does not want it is not sent, what it does not give it does not send."""
+    """A leaf receives no messages on its denied imports, and sends none on its denied exports."""
     net = Net()
     hub, leaf = net.server("hub"), net.server("leaf")
     remote = LeafRemoteOptions(deny_imports=("in.>",), deny_exports=("out.>", "x"))
@@ -213,8 +213,8 @@ def limited(net: Net) -> tuple[Server, Server, End, End]:
 
 
 @pytest.mark.req("LEAF-PRM-002", "LEAF-CON-004")
-def test_a_leaf_keeps_to_the_permissions_of_its_user() -> None:
-    """Interest that overlaps what may cross is told, messages that may cross do."""
+def test_leaf_interest_and_messages_are_filtered_by_user_permissions() -> None:
+    """Interest is advertised if it overlaps the allowed subjects, and only messages on allowed subjects cross."""
     hub, leaf, here, there = limited(Net())
     reported = b'"import":{"allow":["sub.>"],"deny":["sub.no"]},"export":{"allow":["pub.>"],"deny":["pub.no"]}'
     assert reported in here.seen
@@ -240,8 +240,8 @@ def test_a_leaf_keeps_to_the_permissions_of_its_user() -> None:
         (b"LS+ *.x\r\nLS+ $LDS.other\r\nLMSG pub.ok r 1\r\nx\r\n", b""),
     ],
 )
-def test_a_leaf_that_oversteps_its_permissions_is_closed(sent: bytes, error: bytes) -> None:
-    """The hub itself looks at what comes."""
+def test_leaf_that_violates_its_permissions_is_closed(sent: bytes, error: bytes) -> None:
+    """The hub enforces the permissions itself instead of trusting the leaf."""
     net = Net()
     _, _, here, there = limited(net)
     here.seen = b""
@@ -252,8 +252,8 @@ def test_a_leaf_that_oversteps_its_permissions_is_closed(sent: bytes, error: byt
 
 
 @pytest.mark.req("LEAF-AUT-001", "LEAF-AUT-002", "LEAF-CON-005")
-def test_who_may_not_come_in_is_told_so_and_closed() -> None:
-    """Wrong credentials, one leaf node too many, and anything before CONNECT."""
+def test_leaf_with_bad_password_or_over_the_limit_is_rejected() -> None:
+    """A hub rejects a wrong password and a leaf node over the account's limit, and an open hub accepts a leaf."""
     net = Net()
     hub, _, _, _ = limited(net)
     too_many, _ = net.join(net.server("third"), hub, LeafRemoteOptions(user="b", password="b"))
@@ -267,8 +267,8 @@ def test_who_may_not_come_in_is_told_so_and_closed() -> None:
 
 @pytest.mark.req("LEAF-CON-005")
 @pytest.mark.parametrize("sent", [b"PING\r\n", b"LS+ foo\r\n", b"LMSG foo 1\r\nx\r\n"])
-def test_nothing_comes_before_connect(sent: bytes) -> None:
-    """Whoever begins with anything else is no leaf node."""
+def test_leaf_operation_before_connect_is_rejected(sent: bytes) -> None:
+    """A connection that starts with anything but CONNECT gets an authorization violation."""
     net = Net()
     hub = net.server("hub")
     end = stranger(net, hub, sent)
@@ -277,7 +277,7 @@ def test_nothing_comes_before_connect(sent: bytes) -> None:
 
 
 def stranger(net: Net, hub: Server, sent: bytes) -> End:
-    """Return the end of somebody who connects to ``hub`` and sends bytes of its own."""
+    """Open a raw connection to the leaf node port of ``hub``, send ``sent`` on it, and return its end."""
     nobody = net.server("nobody")
     here, _ = net.join(nobody, hub)
     net.lose(here)
@@ -303,8 +303,8 @@ def stranger(net: Net, hub: Server, sent: bytes) -> End:
         ),
     ],
 )
-def test_others_are_turned_away(record: bytes, answer: bytes) -> None:
-    """Clients, gateways and servers that are too old hear why; what is no JSON hears nothing."""
+def test_leaf_port_rejects_clients_gateways_and_old_servers(record: bytes, answer: bytes) -> None:
+    """Clients, gateways and servers below ``min_version`` get an error. Invalid JSON is closed without one."""
     net = Net()
     end = stranger(
         net, net.server("hub", leaf=replace(OF_LEAF_PORT, min_version="2.16.0")), b"CONNECT " + record + b"\r\n"
@@ -315,7 +315,7 @@ def test_others_are_turned_away(record: bytes, answer: bytes) -> None:
 
 @pytest.mark.req("LEAF-CON-007")
 def test_a_second_connection_of_one_server_replaces_the_first() -> None:
-    """The older one is told, and closed."""
+    """The older connection gets an error and is closed."""
     net = Net()
     hub = net.server("hub")
     first, _ = net.join(net.server("leaf"), hub)
@@ -325,8 +325,8 @@ def test_a_second_connection_of_one_server_replaces_the_first() -> None:
 
 
 @pytest.mark.req("LEAF-LOP-001")
-def test_a_loop_is_refused() -> None:
-    """Servers that are each other's hub notice it; the one that connected waits before it tries again."""
+def test_leaf_node_loop_is_detected_and_closed() -> None:
+    """Servers that are each other's hub detect the loop, and the one that connected delays its next attempt."""
     net = Net()
     one, two = net.server("one"), net.server("two")
     net.join(one, two)
@@ -339,7 +339,7 @@ def test_a_loop_is_refused() -> None:
 
 @pytest.mark.req("PRO-ACC-001", "LEAF-AUT-001")
 def test_a_link_joins_one_account_of_each_side() -> None:
-    """Nothing of other accounts crosses."""
+    """A link carries the messages of the account that it binds on each side."""
     net = Net()
     hub, leaf = net.server("hub", security=LIMITED), net.server("leaf", security=LIMITED)
     net.join(leaf, hub, LeafRemoteOptions(account="B", user="bb", password="bb"))
@@ -349,8 +349,8 @@ def test_a_link_joins_one_account_of_each_side() -> None:
 
 
 @pytest.mark.req("LEAF-INT-001")
-def test_interest_goes_with_its_link() -> None:
-    """After a link broke nobody is thought to be there; when it is back, everybody is again."""
+def test_interest_is_dropped_on_link_loss_and_restored_on_reconnect() -> None:
+    """Remote interest is removed when a link breaks, and is restored when the leaf reconnects."""
     net = Net()
     hub, leaf = net.server("hub"), net.server("leaf")
     here, _ = net.join(leaf, hub)
@@ -365,8 +365,8 @@ def test_interest_goes_with_its_link() -> None:
 
 
 @pytest.mark.req("LEAF-CON-005")
-def test_a_silent_link_is_closed_in_the_end() -> None:
-    """Who does not send CONNECT in time is closed; links that answer pings stay."""
+def test_leaf_without_connect_times_out_but_idle_link_stays() -> None:
+    """A connection that does not send CONNECT in time is closed. A link that answers pings stays open."""
     net = Net()
     hub, leaf = net.server("hub"), net.server("leaf")
     here, _ = net.join(leaf, hub)
@@ -378,8 +378,8 @@ def test_a_silent_link_is_closed_in_the_end() -> None:
 
 
 @pytest.mark.req("PRO-AUT-008", "CFG-RLD-002")
-def test_a_leaf_whose_user_goes_goes_too() -> None:
-    """After a reload those stay who would come in as they did."""
+def test_reload_that_removes_its_user_closes_the_leaf() -> None:
+    """After a reload, a leaf node stays connected only if its login would still give the same result."""
     net = Net()
     hub, leaf, here, _ = limited(net)
     other, _ = net.join(net.server("other"), hub, LeafRemoteOptions(user="bb", password="bb"))
@@ -411,7 +411,9 @@ def test_a_leaf_connects_to_a_hub_that_advertises_no_urls() -> None:
         ("a b", b"cluster name cannot contain spaces", "Protocol Violation", 0),
     ],
 )
-def test_a_leaf_needs_a_cluster_name_of_its_own(cluster: str, error: bytes, reason: str, delay: int) -> None:
+def test_leaf_with_hubs_cluster_name_or_a_space_in_it_is_rejected(
+    cluster: str, error: bytes, reason: str, delay: int
+) -> None:
     """The hub refuses a leaf whose cluster name equals its own or contains a space."""
     net = Net()
     hub, leaf = net.server("hub"), net.server("leaf")

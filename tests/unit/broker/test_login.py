@@ -1,4 +1,4 @@
-"""Who gets in: what must be said first and in time, and what becomes of a connection until it is decided."""
+"""Client login: CONNECT must come first and in time, and operations wait until the login is decided."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ TWO_ACCOUNTS = SecurityConfig(
 
 
 def serve(security: SecurityConfig) -> VirtualServer:
-    """Return a server that obeys ``security``."""
+    """Return a server configured with ``security``."""
     return VirtualServer(BrokerOptions(security=security))
 
 
 def login(server: VirtualServer, user: str, password: str) -> VirtualClient:
-    """Return a client that said who it is."""
+    """Return a client that has sent CONNECT with the given credentials."""
     client = server.connect()
     client.receive()
     client.send(f'CONNECT {{"verbose":false,"user":"{user}","pass":"{password}"}}\r\n'.encode())
@@ -35,13 +35,13 @@ def login(server: VirtualServer, user: str, password: str) -> VirtualClient:
 
 
 class Slow:
-    """An authenticator that decides nothing by itself."""
+    """An authenticator that leaves every login undecided."""
 
     required = announced = True
     nonce = False
 
     def anonymous(self) -> bool:
-        """Nobody is."""
+        """Allow no anonymous clients."""
         return False
 
     def decide(self, connection: Connection, options: ConnectOptions) -> Verdict:
@@ -49,7 +49,7 @@ class Slow:
 
 
 @pytest.mark.req("PRO-CON-004")
-def test_nothing_comes_before_connect_where_authentication_is_needed() -> None:
+def test_ping_before_connect_is_rejected_if_auth_is_required() -> None:
     """A PING instead of CONNECT ends the connection."""
     client = serve(TWO_ACCOUNTS).connect()
     client.receive()
@@ -59,8 +59,8 @@ def test_nothing_comes_before_connect_where_authentication_is_needed() -> None:
 
 
 @pytest.mark.req("PRO-CON-010", "PRO-AUT-013")
-def test_who_stays_silent_is_shown_out() -> None:
-    """Without a CONNECT in two seconds the connection ends."""
+def test_client_without_connect_gets_an_auth_timeout() -> None:
+    """A connection that sends no CONNECT within two seconds is closed."""
     server = serve(TWO_ACCOUNTS)
     client = server.connect()
     client.receive()
@@ -71,7 +71,7 @@ def test_who_stays_silent_is_shown_out() -> None:
 
 @pytest.mark.req("PRO-ACC-001")
 def test_a_message_stays_in_its_account() -> None:
-    """What is published in one account is received there alone."""
+    """A message is delivered only in the account in which it was published."""
     server = serve(TWO_ACCOUNTS)
     here, there = login(server, "a", "1"), login(server, "b", "2")
     for client in (here, there):
@@ -83,8 +83,8 @@ def test_a_message_stays_in_its_account() -> None:
 
 @pytest.mark.req("PRO-AUT-006")
 @pytest.mark.parametrize("admitted", [True, False])
-def test_what_an_undecided_client_sends_waits(*, admitted: bool) -> None:
-    """Until the verdict nothing a client sent is done; then all of it, in order, or nothing."""
+def test_operations_are_queued_until_the_login_is_decided(*, admitted: bool) -> None:
+    """Queued operations run in order if the client is admitted, and are dropped if it is rejected."""
     server = serve(TWO_ACCOUNTS)
     server.broker.clients.logins.authenticator = Slow()
     client = server.connect()
@@ -100,8 +100,8 @@ def test_what_an_undecided_client_sends_waits(*, admitted: bool) -> None:
 
 
 @pytest.mark.req("CFG-JS-004")
-def test_jetstream_sleeps_with_its_account() -> None:
-    """An account that loses JetStream and has it again still has its streams."""
+def test_streams_survive_disabling_and_enabling_jetstream() -> None:
+    """An account that loses JetStream and then regains it still has its streams."""
     server = serve(TWO_ACCOUNTS)
     client = login(server, "a", "1")
     create = b'{"name":"S","subjects":["s"]}'
@@ -114,8 +114,8 @@ def test_jetstream_sleeps_with_its_account() -> None:
 
 
 @pytest.mark.req("PRO-INF-008", "CFG-RLD-003")
-def test_a_new_max_payload_holds_at_once_and_is_not_announced() -> None:
-    """A reload that allows less says nothing to those who are connected; the next message that is too big ends them."""
+def test_reloaded_max_payload_applies_without_a_new_info() -> None:
+    """A reload that lowers ``max_payload`` sends no INFO, and a client's next oversized message closes it."""
     server = VirtualServer(BrokerOptions(max_payload=100))
     client = server.connect()
     client.send(b'CONNECT {"verbose":false,"protocol":1}\r\nPING\r\n')

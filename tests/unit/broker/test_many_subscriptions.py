@@ -1,4 +1,4 @@
-"""One client with a great many subscriptions: neither to make them nor to lose them takes more than its share."""
+"""For a client with very many subscriptions, adding and removing each one has a constant cost."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.support.call_counts import count_calls
 
 _FEW, _MANY = 200, 2000
 _CLOSING_MAX, _SUBSCRIBING_MAX = 30, 75
-"""How many calls one subscription may take; a fifth more than the dearest of them does."""
+"""The most function calls allowed for each subscription, which is 20% above the most expensive pattern."""
 
 
 def _client(server: VirtualServer) -> VirtualClient:
@@ -21,7 +21,7 @@ def _client(server: VirtualServer) -> VirtualClient:
 
 
 def _cost(pattern: bytes, number: int) -> tuple[float, float]:
-    """Return the calls for each of ``number`` subscriptions of one client: at their beginning, and at their end."""
+    """Return the calls per subscription to add ``number`` subscriptions of one client, and to remove them."""
     server = VirtualServer()
     others = _client(server)
     others.send(b"SUB a.* 1\r\nSUB > 2\r\n")
@@ -34,8 +34,8 @@ def _cost(pattern: bytes, number: int) -> tuple[float, float]:
 
 @pytest.mark.skipif(CORE_IS_COMPILED, reason="calls inside of compiled code are not seen")
 @pytest.mark.parametrize("pattern", [b"N", b"orders.N.item", b"same", b"x.N.*", b"N.>", b"*.N"])
-def test_a_subscription_costs_the_same_among_many(pattern: bytes) -> None:
-    """To begin and to end one takes a bounded number of calls, with ten times as many not a twentieth more."""
+def test_subscription_cost_does_not_grow_with_their_number(pattern: bytes) -> None:
+    """The calls to add or remove a subscription are bounded, and grow by at most 5% with ten times as many."""
     begin_few, end_few = _cost(pattern, _FEW)
     begin_many, end_many = _cost(pattern, _MANY)
 
@@ -45,8 +45,8 @@ def test_a_subscription_costs_the_same_among_many(pattern: bytes) -> None:
     assert end_many < _CLOSING_MAX
 
 
-def test_who_stays_receives_what_it_did() -> None:
-    """The end of a client with subscriptions of every kind takes nothing from another with the same ones."""
+def test_disconnect_keeps_other_clients_identical_subscriptions() -> None:
+    """When a client with subscriptions of every kind disconnects, another client's identical ones still work."""
     server = VirtualServer()
     staying, leaving = _client(server), _client(server)
     lines = b"SUB a.b 1\r\nSUB a.* 2\r\nSUB a.> 3\r\nSUB a.b.c 4\r\nSUB a 5\r\nSUB a.b workers 6\r\n"

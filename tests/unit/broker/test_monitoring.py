@@ -1,4 +1,4 @@
-"""What pages and events say where no real server is needed to tell."""
+"""Monitoring endpoints and events that can be tested without a real server."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ HOUR = 3600 * SECOND
 
 
 def page(server: VirtualServer, name: str, **query: str) -> dict[str, object]:
-    """Return a page of the server."""
+    """Return the parsed response of a monitoring endpoint."""
     answer = server.broker.page(name, query, server.now)
     assert answer is not None
     assert answer.status == 200, answer.text
@@ -41,14 +41,14 @@ def connect(server: VirtualServer, **options: object) -> VirtualClient:
 
 
 def create(client: VirtualClient, body: dict[str, object]) -> None:
-    """Ask for a stream."""
+    """Send a request to create a stream."""
     text = json.dumps(body).encode()
     client.send(b"PUB $JS.API.STREAM.CREATE.%b %d\r\n%b\r\n" % (str(body["name"]).encode(), len(text), text))
 
 
 @pytest.mark.req("EVT-MON-002", "EVT-MON-005")
 def test_streams_reserve_their_max_bytes() -> None:
-    """What JetStream has reserved is what its streams are limited to, by storage; those without a limit add nothing."""
+    """JetStream reserves the sum of ``max_bytes`` for each storage type. Unlimited streams reserve nothing."""
     server = VirtualServer()
     client = server.connect()
     for name, storage, limit in (("A", "memory", 1_000), ("B", "memory", -1), ("C", "file", 20), ("D", "file", 3)):
@@ -58,8 +58,8 @@ def test_streams_reserve_their_max_bytes() -> None:
 
 
 @pytest.mark.req("EVT-MON-005", "STR-MIR-006", "STR-SRC-006")
-def test_copies_are_shown_with_their_streams() -> None:
-    """A mirror and sources tell how they go; the consumers that copy are shown apart, where they are asked for."""
+def test_jsz_shows_mirrors_sources_and_direct_consumers() -> None:
+    """Mirrors and sources report their progress. Their direct consumers are listed separately, on request."""
     server = VirtualServer()
     client = server.connect()
     create(client, {"name": "O", "subjects": ["o"]})
@@ -79,8 +79,8 @@ def test_copies_are_shown_with_their_streams() -> None:
 
 
 @pytest.mark.req("EVT-MON-003", "EVT-MON-012")
-def test_round_trip_and_idleness() -> None:
-    """The time to CONNECT is the first round trip, a PONG tells a newer one; only what matters ends idleness."""
+def test_connz_reports_rtt_and_idle_time() -> None:
+    """The first RTT is the time until CONNECT, and a PONG updates it. A PUB resets the idle time, a PONG does not."""
     server = VirtualServer()
     client = server.connect()
     server.advance(1_234_567)
@@ -97,8 +97,8 @@ def test_round_trip_and_idleness() -> None:
 
 
 @pytest.mark.req("EVT-MON-010")
-def test_closed_connections_are_forgotten_in_the_end() -> None:
-    """The last connections that ended are remembered, the oldest of them the first to be forgotten."""
+def test_oldest_closed_connections_are_evicted_at_the_limit() -> None:
+    """Only the most recently closed connections are kept, and the totals still count all of them."""
     server = VirtualServer(BrokerOptions(max_closed_clients=2))
     for name in ("a", "b", "c"):
         client = connect(server, name=name)
@@ -109,8 +109,8 @@ def test_closed_connections_are_forgotten_in_the_end() -> None:
 
 
 @pytest.mark.req("EVT-MON-010")
-def test_a_closed_connection_keeps_few_subscriptions() -> None:
-    """Of a connection that ended, the number of subscriptions is remembered, and not each of a great many."""
+def test_closed_connection_lists_at_most_64_subscriptions() -> None:
+    """A closed connection keeps its full subscription count, but not each of very many subscriptions."""
     server = VirtualServer()
     client = connect(server)
     client.send(b"".join(b"SUB a.%d %d\r\n" % (n, n) for n in range(200)))
@@ -121,7 +121,7 @@ def test_a_closed_connection_keeps_few_subscriptions() -> None:
 
 @pytest.mark.req("EVT-GEN-003", "EVT-GEN-005", "EVT-ADV-001")
 def test_a_stream_may_capture_advisories() -> None:
-    """A stream that captures advisories stores them, those of API requests among them, with the server's domain."""
+    """A stream stores the advisories that it captures, including API audits, and each has the server's domain."""
     server = VirtualServer(BrokerOptions(domain="hub"))
     client = connect(server)
     create(client, {"name": "E", "subjects": ["$JS.EVENT.>"]})
@@ -136,8 +136,8 @@ def test_a_stream_may_capture_advisories() -> None:
 
 
 @pytest.mark.req("EVT-SYS-005")
-def test_when_figures_are_told() -> None:
-    """Figures are told a quarter of a second after the start, then after 1, 2, 4 and 8 s, then every 10 s."""
+def test_statsz_interval_backs_off_to_ten_seconds() -> None:
+    """STATSZ is sent a quarter of a second after the start, then after 1, 2, 4 and 8 s, then every 10 s."""
     times, now = [], EPOCH
     for _ in range(7):
         now = next_statsz(EPOCH, now)
@@ -146,15 +146,15 @@ def test_when_figures_are_told() -> None:
     assert next_statsz(EPOCH, EPOCH + HOUR) == EPOCH + HOUR + 5_250 * MILLISECOND
 
 
-def test_numbers_and_times() -> None:
-    """Ratios have at most four decimals, and spans whole seconds."""
+def test_ratios_and_durations_are_formatted_for_monitoring() -> None:
+    """Ratios have at most four decimals, and time spans are in whole seconds."""
     assert [ratio(*pair) for pair in ((0, 0), (1, 2), (5, 12), (4, 2), (1, 30_000))] == ["0", "0.5", "0.4166", "2", "0"]
     assert [in_seconds(n * MILLISECOND) for n in (2_000, 50, 1_500)] == ["2", "0.05", "1.5"]
     assert [span(s * SECOND) for s in (0, 59, 3_600, 90_061)] == ["0s", "59s", "1h0m0s", "1d1h1m1s"]
     assert span(366 * 24 * HOUR) == "1y1d0h0m0s"
 
 
-def test_layout() -> None:
-    """JSON is laid out over lines without a change to its values."""
+def test_json_is_indented_without_changing_values() -> None:
+    """The indented JSON is the same as the output of ``json.dumps`` with an indent of 2."""
     text = '{"a":{},"b":[],"c":[1,{"d":"x,{\\"}: ["}],"e":null}'
     assert laid_out(text) == json.dumps(json.loads(text), indent=2)

@@ -1,4 +1,4 @@
-"""Operator mode: who gets in by which claims, with what rights, and for how long."""
+"""Operator mode: which claims admit a user, with which permissions, and for how long."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ from tests.unit.broker.operator_world import NOW, World, enters, login, someone
 
 
 @pytest.mark.req("PRO-AUT-004", "PRO-INF-005")
-def test_who_shows_a_token_and_signs_gets_in() -> None:
-    """A user whose account signed, and who signed the nonce, is let into that account."""
+def test_valid_jwt_and_nonce_signature_admit_the_user() -> None:
+    """A user with a JWT signed by its account and a valid nonce signature joins that account."""
     world = World()
     token, key = someone(world)
     client = login(world.serve(), token, key)
@@ -50,8 +50,10 @@ def test_who_shows_a_token_and_signs_gets_in() -> None:
         ({}, {"proxy_required": True}),
     ],
 )
-def test_claims_keep_a_user_out(claims: dict[str, object], body: dict[str, object]) -> None:
-    """Claims out of force, of elsewhere, of another time of the day or for other listeners let nobody in."""
+def test_user_is_rejected_if_its_claims_forbid_the_connection(
+    claims: dict[str, object], body: dict[str, object]
+) -> None:
+    """A user is rejected if its JWT is not currently valid, or is for another network, time of day or listener."""
     world = World()
     key = user_key()
     assert not enters(world.serve(), world.user(key, **{"claims": claims, **body}), key)
@@ -69,8 +71,10 @@ def test_claims_keep_a_user_out(claims: dict[str, object], body: dict[str, objec
         ({}, {"allowed_connection_types": ["websocket", "standard"]}),
     ],
 )
-def test_claims_let_a_user_in(claims: dict[str, object], body: dict[str, object]) -> None:
-    """Claims in force, for here and now (22:13:20 UTC) and for this listener do not keep a user out."""
+def test_user_is_admitted_if_its_claims_allow_the_connection(
+    claims: dict[str, object], body: dict[str, object]
+) -> None:
+    """A user is admitted if its JWT is valid for this address, this time (22:13:20 UTC) and this listener."""
     world = World()
     key = user_key()
     assert enters(world.serve(), world.user(key, **{"claims": claims, **body}), key)
@@ -78,7 +82,7 @@ def test_claims_let_a_user_in(claims: dict[str, object], body: dict[str, object]
 
 @pytest.mark.req("PRO-AUT-004")
 def test_the_nonce_must_be_signed_by_the_user() -> None:
-    """Without a signature, with somebody else's or with nonsense nobody gets in, unless the token is a bearer's."""
+    """A missing, foreign or malformed signature is rejected, unless the JWT is a bearer token."""
     world = World()
     server = world.serve()
     token, key = someone(world)
@@ -90,8 +94,8 @@ def test_the_nonce_must_be_signed_by_the_user() -> None:
 
 
 @pytest.mark.req("PRO-AUT-004")
-def test_an_account_may_refuse_bearers() -> None:
-    """Where an account does not want bearer tokens they let nobody in."""
+def test_disallow_bearer_rejects_bearer_tokens() -> None:
+    """An account with ``disallow_bearer`` rejects bearer tokens and still admits other users."""
     world = World(limits={**UNLIMITED, "disallow_bearer": True})
     server = world.serve()
     assert not enters(server, someone(world, bearer_token=True)[0], None)
@@ -100,16 +104,16 @@ def test_an_account_may_refuse_bearers() -> None:
 
 @pytest.mark.req("PRO-AUT-004")
 @pytest.mark.parametrize("token", ["", "x", "a.b.c"])
-def test_no_token_no_entry(token: str) -> None:
-    """Without a token that can be read nobody gets in, whatever name and password they give."""
+def test_missing_or_malformed_jwt_is_rejected(token: str) -> None:
+    """A client without a parsable JWT is rejected, even if it sends a user name and a password."""
     server = World().serve()
     assert not enters(server, token, None)
     assert login(server, token, None, user="a", **{"pass": "b"}).closed
 
 
 @pytest.mark.req("PRO-AUT-004")
-def test_strangers_are_kept_out() -> None:
-    """Users of unknown accounts, and of accounts for which no trusted operator vouches, do not get in."""
+def test_users_of_unknown_or_untrusted_accounts_are_rejected() -> None:
+    """A user is rejected if its account is unknown or is not signed by a trusted operator."""
     world = World()
     unknown, key = account_key(), user_key()
     world.kept[unknown.public] = account_token(unknown, operator_key())
@@ -122,8 +126,8 @@ def test_strangers_are_kept_out() -> None:
 
 @pytest.mark.req("PRO-AUT-004")
 @pytest.mark.parametrize("claims", [{"exp": NOW - 1}, {"nbf": NOW + 1}, {"sub": account_key().public}])
-def test_an_account_must_be_in_force(claims: dict[str, object]) -> None:
-    """Users of an account whose claims are not in force, or are another's, do not get in."""
+def test_user_is_rejected_if_its_account_jwt_is_invalid(claims: dict[str, object]) -> None:
+    """A user is rejected if the account JWT has expired, is not valid yet or belongs to another account."""
     world = World()
     world.kept[world.account.public] = account_token(world.account, world.operator, claims=claims)
     assert not enters(world.serve(), *someone(world))
@@ -131,8 +135,8 @@ def test_an_account_must_be_in_force(claims: dict[str, object]) -> None:
 
 @pytest.mark.req("PRO-AUT-004", "PRO-AUT-018")
 @pytest.mark.parametrize("strict", [True, False])
-def test_signing_keys_stand_for_an_operator(*, strict: bool) -> None:
-    """Accounts may be signed by a signing key of the operator, and by its own key unless that is forbidden."""
+def test_operator_signing_key_can_issue_accounts(*, strict: bool) -> None:
+    """An operator's signing key can sign accounts. Its own key can too, unless signing key usage is strict."""
     world = World()
     signer, other = operator_key(), account_key()
     operator = operator_token(world.operator, signing_keys=[signer.public], strict_signing_key_usage=strict)
@@ -145,8 +149,8 @@ def test_signing_keys_stand_for_an_operator(*, strict: bool) -> None:
 
 
 @pytest.mark.req("PRO-AUT-004")
-def test_signing_keys_stand_for_an_account() -> None:
-    """A user signed by a signing key of the account gets in where the token names the account, and only then."""
+def test_user_issued_by_a_signing_key_needs_issuer_account() -> None:
+    """A user signed by an account's signing key is admitted only if its JWT names that account."""
     signer, key = account_key(), user_key()
     world = World(signing_keys=[signer.public])
     server = world.serve()
@@ -156,16 +160,16 @@ def test_signing_keys_stand_for_an_account() -> None:
 
 
 @pytest.mark.req("CFG-TOP-008")
-def test_trusted_keys_do_without_a_token_of_the_operator() -> None:
-    """A configured key vouches for accounts as an operator does."""
+def test_trusted_keys_work_without_an_operator_jwt() -> None:
+    """An account signed by a configured trusted key is accepted like one signed by an operator."""
     world = World()
     world.trust = TrustConfig(trusted_keys=(world.operator.public,))
     assert enters(world.serve(), *someone(world))
 
 
 @pytest.mark.req("CFG-TOP-008", "PRO-AUT-017")
-def test_pinned_accounts_alone_are_let_in() -> None:
-    """Where accounts are pinned, users of others stay out, but for those of the system account."""
+def test_pinned_accounts_exclude_others_except_the_system_account() -> None:
+    """If accounts are pinned, users of all other accounts except the system account are rejected."""
     world = World()
     world.trust = TrustConfig(operators=world.trust.operators, pinned_accounts=frozenset({account_key().public}))
     server, key = world.serve(), user_key()
@@ -174,8 +178,8 @@ def test_pinned_accounts_alone_are_let_in() -> None:
 
 
 @pytest.mark.req("CFG-TOP-008", "PRO-AUT-017")
-def test_a_sentinel_stands_for_those_without_a_token() -> None:
-    """Who shows no token is whom the default sentinel says."""
+def test_client_without_a_jwt_uses_the_default_sentinel() -> None:
+    """A client that presents no JWT logs in as the default sentinel."""
     world = World()
     sentinel = someone(world, bearer_token=True)[0]
     world.trust = TrustConfig(operators=world.trust.operators, default_sentinel=sentinel)
@@ -183,8 +187,8 @@ def test_a_sentinel_stands_for_those_without_a_token() -> None:
 
 
 @pytest.mark.req("PRO-AUT-018", "CFG-TOP-008")
-def test_a_server_does_not_start_on_bad_faith() -> None:
-    """Keys that are none, a demand for a newer server, and a system account of a stranger are faults."""
+def test_invalid_trust_configuration_prevents_startup() -> None:
+    """Startup fails on an invalid trusted key, a required newer server version or an untrusted system account."""
     world = World()
     world.trust = TrustConfig(trusted_keys=("x",))
     with pytest.raises(ClaimsError, match='trusted Keys "x" are required to be a valid public operator nkey'):
@@ -201,7 +205,7 @@ def test_a_server_does_not_start_on_bad_faith() -> None:
 
 
 def allowed(world: World, token: str, key: Key, subjects: list[str]) -> list[str]:
-    """Return on which of ``subjects`` a user may publish."""
+    """Return those of ``subjects`` on which the user may publish."""
     client = login(world.serve(), token, key)
     refused = []
     for subject in subjects:
@@ -212,16 +216,16 @@ def allowed(world: World, token: str, key: Key, subjects: list[str]) -> list[str
 
 
 @pytest.mark.req("PRO-AUT-004", "PRO-PRM-001")
-def test_a_user_may_what_its_token_claims() -> None:
-    """Publishing is allowed and denied as claimed."""
+def test_jwt_publish_permissions_are_enforced() -> None:
+    """Publishing is allowed and denied as the user's JWT specifies."""
     world = World()
     token, key = someone(world, pub={"allow": ["a.>"], "deny": ["a.b"]})
     assert allowed(world, token, key, ["a.a", "a.b", "b"]) == ["a.a"]
 
 
 @pytest.mark.req("PRO-PRM-008")
-def test_an_account_has_permissions_for_those_without() -> None:
-    """The account's default permissions hold for users whose tokens claim none at all."""
+def test_default_permissions_apply_to_users_without_their_own() -> None:
+    """The account's default permissions apply only to users whose JWTs have no permissions at all."""
     world = World(default_permissions={"pub": {"deny": ["d"]}})
     assert allowed(world, *someone(world), ["d", "e"]) == ["e"]
     assert allowed(world, *someone(world, sub={"deny": ["x"]}), ["d", "e"]) == ["d", "e"]
@@ -249,8 +253,8 @@ def test_an_empty_allow_list_beside_a_deny_list_forbids_publishing() -> None:
         ("sub", "q y..z", 'subject "y..z" cannot contain consecutive `.`'),
     ],
 )
-def test_permissions_of_a_token_are_subjects(side: str, entry: str, fault: str) -> None:
-    """Who claims to be allowed or denied what is no subject does not get in."""
+def test_jwt_with_an_invalid_permission_subject_is_rejected(side: str, entry: str, fault: str) -> None:
+    """A user is rejected if a permission entry in its JWT is not a valid subject."""
     world = World()
     token, key = someone(world, **{side: {"deny": [entry]}})
 
@@ -261,8 +265,8 @@ def test_permissions_of_a_token_are_subjects(side: str, entry: str, fault: str) 
 
 
 @pytest.mark.req("PRO-AUT-011")
-def test_a_user_takes_as_much_as_claimed() -> None:
-    """The claimed payload is announced and held to, and so is the number of subscriptions."""
+def test_user_payload_and_subscription_limits_are_enforced() -> None:
+    """The JWT's payload limit is announced in INFO and enforced, and its subscription limit is enforced."""
     world = World()
     token, key = someone(world, subs=2, payload=5)
     client = login(world.serve(), token, key)
@@ -276,8 +280,8 @@ def test_a_user_takes_as_much_as_claimed() -> None:
 
 
 @pytest.mark.req("PRO-ACC-006")
-def test_an_account_takes_as_much_as_claimed() -> None:
-    """The claimed limits of the account bound its users, together and each."""
+def test_account_connection_and_payload_limits_are_enforced() -> None:
+    """The limits in the account JWT apply to its users in total (connections) and individually (payload)."""
     world = World(limits={**UNLIMITED, "conn": 1, "payload": 3})
     server = world.serve()
     first = login(server, *someone(world))
@@ -305,8 +309,10 @@ def test_an_account_takes_as_much_as_claimed() -> None:
         ({"deny": ["x.{{tag(a)}}"]}, ["x.1", "x.2", "x.3"], ["x.3"]),
     ],
 )
-def test_a_scope_dictates_the_rights(rule: dict[str, object], subjects: list[str], expected: list[str]) -> None:
-    """A user signed by a scoped key may what the template says, its placeholders filled for this user."""
+def test_scoped_signing_key_applies_its_permission_template(
+    rule: dict[str, object], subjects: list[str], expected: list[str]
+) -> None:
+    """A user signed by a scoped key gets the template's permissions, with the placeholders filled in."""
     signer, key = account_key(), user_key()
     template = {"pub": rule, "sub": {}, "subs": -1, "data": -1, "payload": -1}
     world = World(signing_keys=[{"kind": "user_scope", "key": signer.public, "template": template}], tags=["reg:eu"])
@@ -326,8 +332,10 @@ def test_a_scope_dictates_the_rights(rule: dict[str, object], subjects: list[str
         ({}, {"bearer_token": True}),
     ],
 )
-def test_a_scope_that_does_not_fit_keeps_out(rule: dict[str, object], body: dict[str, object]) -> None:
-    """Who brings limits beside those of the scope, or is denied something that cannot be told, does not get in."""
+def test_scoped_user_with_own_limits_or_bad_template_is_rejected(
+    rule: dict[str, object], body: dict[str, object]
+) -> None:
+    """A scoped user is rejected if it has its own limits, or if a template placeholder cannot be resolved."""
     signer, key = account_key(), user_key()
     template = {"pub": rule, "sub": {}, "subs": -1, "data": -1, "payload": -1}
     world = World(signing_keys=[{"kind": "user_scope", "key": signer.public, "template": template}])
@@ -346,8 +354,10 @@ def test_a_scope_that_does_not_fit_keeps_out(rule: dict[str, object], body: dict
         ({"exp": NOW + 5}, {"times": [{"start": "21:00:00", "end": "02:00:00"}]}, 5),
     ],
 )
-def test_a_user_must_go_in_the_end(claims: dict[str, object], body: dict[str, object], seconds: int) -> None:
-    """A connection ends with the claims of its user, or with the time of the day that they name."""
+def test_user_is_disconnected_at_jwt_expiry_or_end_of_time_window(
+    claims: dict[str, object], body: dict[str, object], seconds: int
+) -> None:
+    """A connection is closed when its user's JWT expires, or when the allowed time of day ends."""
     world, key = World(), user_key()
     server = world.serve()
     client = login(server, world.user(key, **{"claims": claims, **body}), key)
@@ -359,8 +369,8 @@ def test_a_user_must_go_in_the_end(claims: dict[str, object], body: dict[str, ob
 
 
 @pytest.mark.req("PRO-AUT-004")
-def test_an_account_ends_for_all_its_users() -> None:
-    """When the claims of an account run out, its connections end, and no new ones come."""
+def test_account_expiry_disconnects_and_rejects_its_users() -> None:
+    """When an account's JWT expires, its connections are closed and new ones are rejected."""
     world = World()
     world.kept[world.account.public] = account_token(world.account, world.operator, claims={"exp": NOW + 5})
     server = world.serve()
@@ -375,8 +385,8 @@ def test_an_account_ends_for_all_its_users() -> None:
 
 
 @pytest.mark.req("PRO-AUT-004")
-def test_a_connection_without_end_stays() -> None:
-    """Claims that do not run out end no connection."""
+def test_user_without_an_expiry_stays_connected() -> None:
+    """A connection whose claims have no expiry is not closed."""
     world = World()
     server = world.serve()
     client = login(server, *someone(world))

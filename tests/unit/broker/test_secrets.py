@@ -1,4 +1,4 @@
-"""What must not be guessed comes from cryptography where there is some, and from the seed where there is none."""
+"""Secrets come from the cryptography library if there is one, and otherwise from the seeded generator."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def _challenge(crypto: Crypto | None) -> bytes:
 
 
 def _way_back(crypto: Crypto | None) -> bytes:
-    """Return where the answer to the first request to another account is expected."""
+    """Return the reply subject of the first request to a service in another account."""
     server = _server(SecurityConfig(accounts=(_ASKED, _ASKING)), crypto)
     service, client = enter(server, "a"), enter(server, "b")
     service.send(b"SUB ask 1\r\n")
@@ -53,7 +53,7 @@ def _way_back(crypto: Crypto | None) -> bytes:
 
 
 def _question(crypto: Crypto | None) -> tuple[bytes, bytes]:
-    """Return where the first answer of an auth callout is expected, and the key that it must name."""
+    """Return the reply subject of the first auth callout request, and the user key that the response must name."""
     callout = CalloutConfig(account_key().public, "AUTH", ("auth",))
     server = _server(SecurityConfig(accounts=(_HOME,), callout=callout), crypto)
     service = enter(server, "auth")
@@ -74,21 +74,21 @@ def _key(crypto: Crypto | None) -> bytes:
 
 @pytest.mark.req("PRO-INF-005", "PRO-ACC-003", "PRO-AUT-006")
 @pytest.mark.parametrize("secret", [_challenge, _way_back, _inbox, _key])
-def test_what_a_server_keeps_secret_does_not_follow_from_its_seed(secret: Callable[[Crypto | None], bytes]) -> None:
-    """Two servers of one seed, with the cryptography of the real one, draw different secrets."""
+def test_secrets_do_not_depend_on_the_seed_with_real_crypto(secret: Callable[[Crypto | None], bytes]) -> None:
+    """Two servers with the same seed and real cryptography generate different secrets."""
     assert secret(LibraryCrypto()) != secret(LibraryCrypto())
 
 
 @pytest.mark.req("PRO-INF-005", "PRO-ACC-003", "PRO-AUT-006")
 @pytest.mark.parametrize("secret", [_challenge, _way_back, _inbox, _key])
-def test_runs_without_cryptography_can_be_repeated(secret: Callable[[Crypto | None], bytes]) -> None:
-    """Two servers of one seed, without cryptography, draw the same secrets."""
+def test_secrets_are_deterministic_without_crypto(secret: Callable[[Crypto | None], bytes]) -> None:
+    """Two servers with the same seed and no cryptography generate the same secrets."""
     assert secret(None) == secret(None)
 
 
 @pytest.mark.req("PRO-INF-005")
-def test_a_challenge_takes_nothing_from_the_seeded_generator() -> None:
-    """Whoever sees what else is drawn learns nothing of the next challenge: it is not drawn from there."""
+def test_nonce_does_not_use_the_seeded_generator() -> None:
+    """Other random values reveal nothing about the next nonce, because it does not come from their generator."""
     server = _server(SecurityConfig(users=(UserConfig(nkey=user_key().public),)), LibraryCrypto())
     before = server.broker.engine.rng.state
     first, second = (json.loads(server.connect().receive().removeprefix(b"INFO "))["nonce"] for _ in range(2))
@@ -97,8 +97,8 @@ def test_a_challenge_takes_nothing_from_the_seeded_generator() -> None:
     assert server.broker.engine.rng.state == before
 
 
-def test_tokens_have_the_same_form_from_either_source() -> None:
-    """A token is base 62, six characters long where six are asked for, and its role's key has 32 bytes."""
+def test_secrets_have_the_same_format_with_and_without_crypto() -> None:
+    """Each random token of a reply subject has six base 62 characters, and a generated key has 32 bytes."""
     for crypto in (LibraryCrypto(), None):
         tokens = _way_back(crypto).split(b".")
         assert tokens[0] == b"_R_"

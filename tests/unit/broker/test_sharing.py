@@ -1,4 +1,4 @@
-"""What accounts share while a server runs: other configurations come, importers and requesters go."""
+"""Exports and imports on a running server, as the configuration changes and as importers and requesters leave."""
 
 from __future__ import annotations
 
@@ -42,8 +42,8 @@ _SHARED = SecurityConfig(accounts=(_A, _B))
 
 
 @pytest.mark.req("PRO-ACC-002", "CFG-RLD-002")
-def test_an_export_taken_back_ends_at_once() -> None:
-    """Messages stop to cross when the export or the import is gone, and cross again when both are back."""
+def test_removing_an_export_or_import_stops_messages_at_once() -> None:
+    """Messages stop crossing when the export or the import is removed, and cross again when both are back."""
     server = VirtualServer(BrokerOptions(security=_SHARED))
     a, b = enter(server, "a"), enter(server, "b", "SUB > 1")
     secret = replace(_A, stream_exports=(StreamExport("news.>", ("C",)),))
@@ -57,7 +57,7 @@ def test_an_export_taken_back_ends_at_once() -> None:
 
 @pytest.mark.req("PRO-ACC-005", "CFG-RLD-002")
 def test_mappings_change_while_clients_are_connected() -> None:
-    """A mapping applies from the moment it is configured until it is taken back."""
+    """A mapping applies from the moment it is configured until it is removed."""
     server = VirtualServer(BrokerOptions(security=_SHARED))
     a = enter(server, "a", "SUB > 1")
     mapped = replace(_A, mappings=(MappingConfig("x", (MapTarget("y"),)),))
@@ -69,8 +69,8 @@ def test_mappings_change_while_clients_are_connected() -> None:
 
 
 @pytest.mark.req("PRO-ACC-003")
-def test_nothing_is_kept_of_requests_that_are_over() -> None:
-    """Answered, refused, too late, or its requester gone: afterwards no answer is waited for, and no alarm is set."""
+def test_finished_service_requests_leave_no_reply_state() -> None:
+    """No reply is awaited after a request is answered, has no responder, times out or loses its requester."""
     server = VirtualServer(BrokerOptions(security=_SHARED, jetstream=False))
     b = enter(server, "b", "SUB _I.> 1", "PUB plain _I.1 0", "")
     a = enter(server, "a", "SUB ask 1", "SUB plain 2", "SUB metric 3")
@@ -92,8 +92,8 @@ def test_nothing_is_kept_of_requests_that_are_over() -> None:
 
 
 @pytest.mark.req("PRO-ACC-001")
-def test_accounts_that_share_nothing_pay_nothing() -> None:
-    """Beside accounts that share, the routes of another one lead nowhere else."""
+def test_account_without_imports_or_exports_has_no_sharing_state() -> None:
+    """An account that shares nothing has no cross-account routes, even if other accounts share."""
     other = AccountConfig("O", users=(UserConfig("o", "o"),))
     server = VirtualServer(BrokerOptions(security=SecurityConfig(accounts=(_A, _B, other)), jetstream=False))
     o = enter(server, "o", "SUB x 1", "PUB x 0", "")
@@ -106,8 +106,8 @@ def test_accounts_that_share_nothing_pay_nothing() -> None:
 
 
 @pytest.mark.req("PRO-ACC-004")
-def test_push_consumers_wait_for_importers() -> None:
-    """A push consumer delivers when somebody listens through an import, and stops when nobody does any more."""
+def test_push_consumer_follows_interest_through_an_import() -> None:
+    """A push consumer delivers while there is a subscriber through an import, and stops when there is none."""
     server = VirtualServer(BrokerOptions(security=_SHARED))
     a = enter(server, "a", "SUB _I.> 1")
     create = '{"stream_name":"S","config":{"name":"C","durable_name":"C","deliver_subject":"news.deliver"}}'
@@ -128,8 +128,8 @@ def test_push_consumers_wait_for_importers() -> None:
 
 
 @pytest.mark.req("PRO-ACC-013", "PRO-AUT-015")
-def test_a_request_does_not_come_back() -> None:
-    """Of imports in a circle, which claims may hold, the last one leads nowhere."""
+def test_request_does_not_loop_through_cyclic_imports() -> None:
+    """JWT claims can contain an import cycle, and the import that closes the cycle forwards nothing."""
     a = replace(_A, service_imports=(ServiceImport("B", "plain"),))
     b = replace(_B, service_exports=(ServiceExport("plain"),), service_imports=(ServiceImport("A", "plain"),))
     server = VirtualServer(BrokerOptions(security=SecurityConfig(accounts=(a, b)), jetstream=False))
@@ -141,8 +141,8 @@ def test_a_request_does_not_come_back() -> None:
 
 
 @pytest.mark.req("PRO-ACC-003")
-def test_no_metric_is_measured() -> None:
-    """A metric may be a request of another service, but how long that takes is not told: it might go on for ever."""
+def test_latency_metrics_are_not_themselves_tracked() -> None:
+    """A latency metric may go to another tracked service, but is not measured, because that could loop forever."""
     a = replace(_A, service_imports=(ServiceImport("B", "metric"),))
     measured = (ServiceExport("metric", latency=LatencyConfig("more")),)
     b = replace(_B, service_exports=measured, service_imports=(ServiceImport("A", "ask"),))
@@ -156,8 +156,8 @@ def test_no_metric_is_measured() -> None:
 
 @pytest.mark.req("PRO-ACC-016")
 @pytest.mark.parametrize("queue", ["", "crew "])
-def test_a_request_is_no_message_of_a_stream(queue: str) -> None:
-    """Who imports as a stream what another account asks for as a service hears nothing of the request."""
+def test_service_request_is_not_delivered_to_stream_importers(queue: str) -> None:
+    """A request through a service import is not delivered to a stream import of the same subject."""
     a = replace(_A, stream_exports=(StreamExport("plain"),), service_exports=(ServiceExport("plain"),))
     b = replace(_B, stream_imports=(StreamImport("A", "plain"),), service_imports=(ServiceImport("A", "plain", "ask"),))
     server = VirtualServer(BrokerOptions(security=SecurityConfig(accounts=(a, b)), jetstream=False))

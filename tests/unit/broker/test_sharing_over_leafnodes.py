@@ -1,6 +1,6 @@
-"""Leaf node connections of accounts that share: importers get what is there, and ask the services that are there.
+"""Exports and imports over leaf node links: importers reach the streams and services behind a link.
 
-What is told over the connection was observed on nats-server 2.15.1.
+The expected protocol lines were observed on nats-server 2.15.1.
 """
 
 from __future__ import annotations
@@ -48,15 +48,15 @@ def _joined(net: Net, user: str) -> tuple[Server, Server, End]:
 
 
 def _told(end: End) -> set[bytes]:
-    """Return the interest that ``end`` was told of since the last call, that in answers and of the server aside."""
+    """Return the interest updates that ``end`` received since the last call, except for reply and ``$`` subjects."""
     lines = end.seen.split(b"\r\n")
     end.seen = b""
     return {line for line in lines if line.startswith((b"LS+", b"LS-")) and b"_R_." not in line and b" $" not in line}
 
 
 @pytest.mark.req("PRO-ACC-002", "LEAF-INT-001")
-def test_a_leaf_brings_what_importers_want() -> None:
-    """What somebody of another account subscribes to through an import is told in the exporter's words, and comes."""
+def test_importer_receives_messages_from_the_exporters_leaf() -> None:
+    """An importer's interest is sent to the leaf as the exporter's subjects, and matching messages arrive."""
     hub, leaf, here = _joined(Net(), "a")
     _told(here)
     b = hub.client(b"SUB pre.pub.one 1", b"SUB pre.*.two 2", b"SUB other 3", b"SUB pre.> q 4", b"SUB t.x.* 5", user="b")
@@ -73,8 +73,8 @@ def test_a_leaf_brings_what_importers_want() -> None:
 
 
 @pytest.mark.req("PRO-ACC-003", "LEAF-INT-001")
-def test_a_leaf_asks_imported_services() -> None:
-    """A leaf of the importing account is told of the imports, and gets its answers."""
+def test_leaf_client_can_call_an_imported_service() -> None:
+    """A leaf of the importing account receives interest in the imported services, and gets their replies."""
     hub, leaf, here = _joined(Net(), "b")
     assert b"LS+ ask" in _told(here)
     a = hub.client(b"SUB s.> 1", user="a")
@@ -85,21 +85,21 @@ def test_a_leaf_asks_imported_services() -> None:
 
 
 @pytest.mark.req("PRO-ACC-003", "LEAF-INT-001")
-def test_a_service_may_be_behind_a_leaf() -> None:
+def test_service_behind_a_leaf_answers_an_imported_request() -> None:
     """A request goes to a service behind a leaf of the exporting account, and the answer comes back."""
     hub, leaf, _ = _joined(Net(), "a")
     service = leaf.client(b"SUB s.x 1")
     b = hub.client(b"SUB _I.> 1", b"PUB ask _I.1 1", b"?", user="b")
     asked = service.take()
-    assert b'Nats-Request-Info: {"acc":"$G"' in asked  # The leaf puts in its own account (LEAF-MSG-006).
+    assert b'Nats-Request-Info: {"acc":"$G"' in asked  # The leaf inserts its own account (LEAF-MSG-006).
     service.send(b"PUB " + asked.split()[3] + b" 1", b"!")
     assert b.take() == b"MSG _I.1 1 1\r\n!\r\n"
 
 
 @pytest.mark.req("PRO-ACC-011", "LEAF-MSG-002")
 @pytest.mark.parametrize("listens", [False, True])
-def test_a_shared_queue_group_gets_what_another_server_sends(listens: bool) -> None:  # noqa: FBT001
-    """A member of a group with members in two accounts gets the message, whether or not a leaf node listens, too."""
+def test_cross_account_queue_group_receives_a_routed_message(listens: bool) -> None:  # noqa: FBT001
+    """A queue group with members in two accounts gets a routed message, whether or not a leaf also subscribes."""
     hub, leaf, _ = _joined(Net(), "a")
     member = hub.client(b"SUB pub.x crew 1", user="a")
     hub.client(b"SUB pre.pub.x crew 1", user="b")

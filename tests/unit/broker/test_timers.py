@@ -1,4 +1,4 @@
-"""Alarms: who rings when, and that nothing is kept of those who never will."""
+"""Timers: the order in which they fire, and the release of those that will never fire."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from refjs.types.units import MINUTE, SECOND, Nanos
 
 
 class Sleeper:
-    """Notes when it is woken."""
+    """Records the times at which its timer fires."""
 
     def __init__(self) -> None:
         self.woken: list[Nanos] = []
@@ -22,8 +22,8 @@ class Sleeper:
 
 
 @pytest.mark.req("PRO-LIV-001")
-def test_alarms_ring_in_the_order_of_their_deadlines() -> None:
-    """What is due rings once, at its last deadline; what has none, or was dropped, does not ring."""
+def test_due_timers_fire_once_and_cancelled_timers_never() -> None:
+    """A timer fires once, at its most recently set deadline. A cleared or dropped timer does not fire."""
     timers, sleepers = Timers(), [Sleeper() for _ in range(4)]
     alarms = [Timer(sleeper.ring) for sleeper in sleepers]
     for index, timer in enumerate(alarms):
@@ -39,8 +39,8 @@ def test_alarms_ring_in_the_order_of_their_deadlines() -> None:
 
 
 @pytest.mark.long
-def test_nothing_is_kept_of_what_was_dropped() -> None:
-    """Whoever owned a dropped alarm is free at once, and so are the places in the heap of many of them."""
+def test_dropped_timers_release_their_owners_and_heap_slots() -> None:
+    """A dropped timer releases its owner at once, and the heap slots of many dropped timers are reclaimed."""
     timers, kept = Timers(), Sleeper()
     stays = Timer(kept.ring)
     timers.set(stays, 2 * MINUTE)
@@ -60,8 +60,8 @@ def test_nothing_is_kept_of_what_was_dropped() -> None:
     assert kept.woken == [2 * MINUTE]
 
 
-def test_little_is_kept_of_alarms_without_a_deadline() -> None:
-    """A deleted consumer's far deadline never comes to the front, and may not keep the consumer in memory."""
+def test_cleared_timers_release_most_of_their_owners() -> None:
+    """A deleted consumer's distant deadline never reaches the top of the heap, and must not keep it in memory."""
     timers, rung = Timers(), list[Nanos]()
     again = Timer(rung.append)
     timers.set(Timer(rung.append), SECOND)
@@ -82,8 +82,8 @@ def test_little_is_kept_of_alarms_without_a_deadline() -> None:
     assert rung == [SECOND, 2 * MINUTE]
 
 
-def test_a_dropped_alarm_cannot_be_set_again() -> None:
-    """Nothing comes of it, also where the heap is swept afterwards: the others ring in their time."""
+def test_dropped_timer_cannot_be_set_again() -> None:
+    """Setting a dropped timer has no effect, even after a heap sweep, and other timers keep their deadlines."""
     timers, rung = Timers(), list[Nanos]()
     timers.set(Timer(rung.append), 1000)
     alarms = [Timer(rung.append) for _ in range(9)]

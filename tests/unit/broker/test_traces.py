@@ -1,4 +1,4 @@
-"""Where the trace of a message may go that asks for one."""
+"""Message tracing: the destinations to which a trace may be sent."""
 
 from __future__ import annotations
 
@@ -27,8 +27,8 @@ _ACCOUNT = AccountConfig("A", users=(UserConfig("a", "a"), UserConfig("low", "lo
         (b"traceparent", b"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"),
     ],
 )
-def test_a_message_without_a_place_for_its_trace_has_none(name: bytes, value: bytes) -> None:
-    """What is no subject is no place, and an account that names none has none: the message alone arrives."""
+def test_message_without_a_valid_trace_destination_is_not_traced(name: bytes, value: bytes) -> None:
+    """If the destination is an invalid subject or the account has none, only the message is delivered."""
     client = enter(VirtualServer(BrokerOptions(security=SecurityConfig(accounts=(_ACCOUNT,)), jetstream=False)), "a")
     block = headers.build(b"", [(name, value)])
     client.send(wire.sub(b">", b"1") + wire.hpub(b"foo", block, b""))
@@ -37,8 +37,8 @@ def test_a_message_without_a_place_for_its_trace_has_none(name: bytes, value: by
 
 @pytest.mark.req("PRO-TRC-001", "PRO-PRM-002")
 @pytest.mark.parametrize(("target", "subjects"), [(b"open", [b"foo", b"open"]), (b"secret", []), (b"$NRG.x", [])])
-def test_a_trace_goes_where_its_client_may_publish(target: bytes, subjects: list[bytes]) -> None:
-    """A message whose trace is to go anywhere else is refused like one that is published there."""
+def test_trace_destination_needs_publish_permission(target: bytes, subjects: list[bytes]) -> None:
+    """A message with a forbidden trace destination is rejected like a publish to that subject."""
     server = VirtualServer(BrokerOptions(security=SecurityConfig(accounts=(_ACCOUNT,)), jetstream=False))
     watcher, client = enter(server, "a"), enter(server, "low")
     watcher.send(wire.sub(b">", b"1"))
@@ -50,8 +50,8 @@ def test_a_trace_goes_where_its_client_may_publish(target: bytes, subjects: list
 
 
 @pytest.mark.req("PRO-TRC-001")
-def test_a_trace_tells_of_its_own_message_alone() -> None:
-    """Plain messages that come in one read with a traced one, and are stored together, have no part in its trace."""
+def test_trace_excludes_other_messages_in_the_same_read() -> None:
+    """Untraced messages that are read and stored together with a traced message do not appear in its trace."""
     client = enter(VirtualServer(), "", "SUB answer 1")
     ask(client, "STREAM.CREATE.S", {"name": "S", "subjects": ["s.*"], "storage": "memory"})
     client.send(wire.pub(b"s.first", b"") + wire.sub(b"trace", b"2"))
@@ -65,8 +65,8 @@ def test_a_trace_tells_of_its_own_message_alone() -> None:
 
 @pytest.mark.req("PRO-TRC-001")
 @pytest.mark.parametrize(("place", "subjects"), [(b"x 1 0", []), (b"x.>", []), (b" x ", [b"x"])])
-def test_a_message_that_is_only_traced_arrives_nowhere(place: bytes, subjects: list[bytes]) -> None:
-    """It goes nowhere either where the place for its trace is none."""
+def test_trace_only_message_is_not_delivered(place: bytes, subjects: list[bytes]) -> None:
+    """A trace-only message is not delivered, even if its trace destination is invalid."""
     client = enter(VirtualServer(BrokerOptions(jetstream=False)), "", "SUB > 1")
     block = headers.build(b"", [(b"Nats-Trace-Dest", place), (b"Nats-Trace-Only", b"true")])
     client.send(wire.hpub(b"foo", block, b""))
