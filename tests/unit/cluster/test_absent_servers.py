@@ -72,7 +72,7 @@ def test_a_purge_that_gets_stream_is_offline_never_takes_effect(entry: int, dela
 
 
 @pytest.mark.req("CLU-RD-006")
-def test_a_late_copy_of_a_served_request_is_dropped_by_a_server_that_has_become_the_leader() -> None:
+def test_late_copy_of_a_served_request_is_dropped_by_the_new_leader() -> None:
     """The copy of a purge waits on the route from the client's server, and must not purge later messages."""
     net, (_, entry, late), _ = stocked(3)
     client, held = net.connect(entry), list[PeerMessage]()
@@ -93,7 +93,7 @@ def test_a_late_copy_of_a_served_request_is_dropped_by_a_server_that_has_become_
 
 
 @pytest.mark.req("CLU-RD-006")
-def test_a_late_copy_of_a_refused_request_is_ignored_by_the_leader_of_a_new_stream() -> None:
+def test_late_copy_of_a_refused_request_does_not_affect_a_new_stream() -> None:
     """The stream does not exist when the consumer is requested, and is created while the copy is still on its way."""
     net = cluster(tags={"n3": ["late"]})
     net.crown("n1")
@@ -112,7 +112,7 @@ def test_a_late_copy_of_a_refused_request_is_ignored_by_the_leader_of_a_new_stre
 
 
 @pytest.mark.req("CLU-RD-006")
-def test_a_server_that_lags_behind_the_metadata_gets_its_request_passed_on() -> None:
+def test_request_via_a_server_with_stale_metadata_is_served_once() -> None:
     """The request is served once, and a subscriber to the API's subjects sees it once."""
     net = cluster(tags={"n3": ["a"]})
     net.crown("n1")
@@ -181,7 +181,7 @@ def test_the_empty_target_of_a_move_does_not_describe_an_offline_stream() -> Non
 @pytest.mark.req("CLU-CHG-011")
 @pytest.mark.parametrize("lost", [0, 1])
 @pytest.mark.parametrize("change", ["peer removal", "scale-down"])
-def test_one_of_two_replicas_continues_after_the_lost_one_is_taken_off(lost: int, change: str) -> None:
+def test_r2_stream_continues_after_its_lost_replica_is_removed(lost: int, change: str) -> None:
     """The stream keeps its messages. The lost server deletes its replica when it returns."""
     net, holders, (other,) = stocked(2)
     gone, client = holders.pop(lost), net.connect(other)
@@ -216,8 +216,8 @@ def test_a_replica_with_an_empty_disk_does_not_continue_alone() -> None:
 
 
 @pytest.mark.req("CLU-PLC-002")
-def test_a_server_that_has_shut_down_gracefully_can_be_a_minority_of_a_new_stream() -> None:
-    """Its last status said that it was leaving."""
+def test_r3_stream_can_be_created_after_one_server_shuts_down() -> None:
+    """The stopped server's last status said that it was leaving, but it can still be a minority of the replicas."""
     net = cluster()
     net.step("n3", Retiring())
     net.run(3 * SECOND)

@@ -1,4 +1,4 @@
-"""Accounts are as separate on many servers as on one, and what they may keep is theirs wherever it is kept."""
+"""Accounts are as isolated in a cluster as on one server, and their limits cover data on all servers."""
 
 from __future__ import annotations
 
@@ -33,8 +33,8 @@ SECURITY = SecurityConfig(
 
 
 @pytest.mark.req("PRO-ACC-001")
-def test_no_message_crosses_on_its_way_to_another_server() -> None:
-    """What is published in an account on one server reaches that account on the others, and no other account."""
+def test_routed_message_stays_in_its_account() -> None:
+    """A message published on one server reaches the same account on other servers, and no other account."""
     net = cluster(security=SECURITY)
     publisher, same, other = net.connect("n1", "a"), net.connect("n2", "a"), net.connect("n2", "b")
     same.sub(">")
@@ -46,8 +46,8 @@ def test_no_message_crosses_on_its_way_to_another_server() -> None:
 
 
 @pytest.mark.req("PRO-PRM-004")
-def test_denials_hold_for_what_comes_from_another_server() -> None:
-    """A wildcard lets in what another server routes here, except what is denied."""
+def test_subscribe_deny_applies_to_routed_messages() -> None:
+    """A wildcard subscription receives messages from another server, except on denied subjects."""
     net = cluster(security=SECURITY)
     publisher, listener = net.connect("n1", "c"), net.connect("n2", "d")
     listener.sub("x.>")
@@ -60,7 +60,7 @@ def test_denials_hold_for_what_comes_from_another_server() -> None:
 
 @pytest.mark.req("PRO-ACC-001", "CFG-JS-003", "CFG-JS-004")
 def test_streams_of_a_cluster_belong_to_their_accounts() -> None:
-    """Streams of one name live side by side; limits and refusals are those of the account that asks."""
+    """Accounts can have streams of the same name, and each request is subject to its own account's limits."""
     net = cluster(security=SECURITY)
     net.run(2 * SECOND)
     a, b, c = (net.connect("n1", name) for name in "abc")
@@ -76,8 +76,8 @@ def test_streams_of_a_cluster_belong_to_their_accounts() -> None:
 
 
 @pytest.mark.req("CFG-JS-003", "CLU-CON-004")
-def test_streams_that_are_being_made_count() -> None:
-    """Of streams that are asked for at once, through any server, an account gets as many as it may have."""
+def test_concurrent_stream_creates_respect_max_streams() -> None:
+    """Concurrent create requests through different servers do not exceed the account's stream limit."""
     net = cluster(security=SECURITY)
     net.run(2 * SECOND)
     clients = [net.connect(name, "a") for name in net.names]
@@ -94,8 +94,8 @@ def test_streams_that_are_being_made_count() -> None:
 
 @pytest.mark.req("STR-API-013")
 @pytest.mark.parametrize("request_name", ["INFO", "STREAM.NAMES", "STREAM.INFO.S", "FOO"])
-def test_the_system_account_is_refused_once(request_name: str) -> None:
-    """Of all servers one tells who asks from the system account that it has no streams, as nats-server does."""
+def test_system_account_request_gets_exactly_one_error(request_name: str) -> None:
+    """As in nats-server, exactly one server answers that the system account has no JetStream."""
     net = cluster(security=SECURITY)
     net.run(2 * SECOND)
     admin = net.connect("n1", "s")
@@ -106,8 +106,8 @@ def test_the_system_account_is_refused_once(request_name: str) -> None:
 
 
 @pytest.mark.req("PRO-ACC-001", "CLU-REC-001")
-def test_an_account_may_be_called_as_a_server_calls_its_notes() -> None:
-    """Whatever the name of an account, its streams outlast that the metadata are summed up."""
+def test_account_named_left_keeps_its_streams_after_compaction() -> None:
+    """An account's streams survive metadata compaction, even if its name matches one of the server's own files."""
     account = AccountConfig("left", users=(UserConfig("l", "l"),), jetstream=JetStreamLimits())
     net = cluster(size=1, compact_entries=5, security=SecurityConfig((account,)))
     client = net.connect("n1", "l")
@@ -138,19 +138,19 @@ def _cost_asleep(number: int) -> float:
 
 @pytest.mark.req("CLU-MET-002", "CFG-JS-004")
 @pytest.mark.skipif(CORE_IS_COMPILED, reason="calls inside of compiled code are not seen")
-def test_streams_that_are_not_served_cost_little() -> None:
-    """To note a stream of an account without JetStream takes no more among many than among few."""
+def test_assigning_an_unserved_stream_takes_constant_time() -> None:
+    """Recording a stream of an account without JetStream costs no more with many streams than with few."""
     assert _cost_asleep(1000) < 2 * _cost_asleep(100)
 
 
 def _stored(client: Client, subject: str) -> int:
-    """Return how many messages that count 100 bytes each are stored before one is refused."""
+    """Return how many messages of 100 stored bytes each are accepted before one is rejected."""
     return next(number for number in range(100) if "error" in client.store(subject, bytes(69)))
 
 
 @pytest.mark.req("STR-ACC-002")
-def test_every_replica_counts_for_the_account() -> None:
-    """In what it is told of itself, and against its limit."""
+def test_every_replica_counts_towards_account_storage() -> None:
+    """Each replica counts in the account's reported usage and against its limit."""
     account = AccountConfig("A", users=(UserConfig("a", "a"),), jetstream=JetStreamLimits(max_storage=1_000))
     client = cluster(security=SecurityConfig((account,))).connect("n1", "a")
     client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3})
@@ -163,7 +163,7 @@ def test_every_replica_counts_for_the_account() -> None:
 
 @pytest.mark.req("STR-ACC-002")
 def test_a_stream_is_held_to_the_limit_of_its_tier() -> None:
-    """That is for one replica, and streams of other tiers take nothing of it."""
+    """A tier's limit is per replica, and streams in other tiers do not count against it."""
     tiers = ("R1", JetStreamLimits(max_storage=200)), ("R3", JetStreamLimits(max_storage=500))
     account = AccountConfig("A", users=(UserConfig("a", "a"),), jetstream=JetStreamLimits(), jetstream_tiers=tiers)
     client = cluster(security=SecurityConfig((account,))).connect("n1", "a")

@@ -1,4 +1,4 @@
-"""A cluster says who leads, and what has lost its quorum, to those concerned and to the system account."""
+"""Leader election, quorum loss and API limit advisories, as sent to the affected account and the system account."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ STREAM: Final = "/S-"
 
 
 class Listeners:
-    """Somebody in the account, and somebody in the system account, at ``server``, who listen to ``events``."""
+    """Two clients of ``server``, one in the account and one in the system account, that subscribe to ``events``."""
 
     def __init__(self, net: ClusterNet, server: str, *events: str) -> None:
         self.account, self.system = net.connect(server, "a"), net.connect(server, "s")
@@ -37,7 +37,7 @@ class Listeners:
         net.run(SECOND)
 
     def take(self) -> list[dict[str, Any]]:
-        """Return what the account was told, after comparing it to what the system account was."""
+        """Return the advisories that the account received, asserting that the system account received the same."""
         reported, beside = _take(self.account), _take(self.system)
         assert [each.pop("account") for each in beside] == ["A"] * len(reported)
         assert beside == reported, "it is one event, told twice"
@@ -60,7 +60,7 @@ def _consume(client: Client, name: str, stream: str = "S", **config: object) -> 
 
 @pytest.mark.req("EVT-ADV-014", "EVT-GEN-004", "CLU-PLC-005", "CLU-REC-003")
 def test_leaders_of_consumers_are_announced() -> None:
-    """Who leads a consumer with replicas says so before it is told of as made, and whenever another server does."""
+    """A replicated consumer's leader is announced before the creation advisory, and again at each leader change."""
     net = cluster(security=SECURITY)
     client = net.connect("n1", "a")
     _create(client)
@@ -91,7 +91,7 @@ def test_leaders_of_consumers_are_announced() -> None:
 @pytest.mark.req("EVT-ADV-013", "EVT-ADV-014", "EVT-ADV-018", "CLU-REC-003")
 @pytest.mark.parametrize("with_leader", [True, False], ids=["leader", "follower"])
 def test_a_lost_quorum_is_announced(with_leader: bool) -> None:  # noqa: FBT001 - a parameter of pytest
-    """Who is left alone says so after ten seconds, at most every ten seconds, and no more once somebody is back."""
+    """The survivor sends the advisory after ten seconds, then at most every ten seconds until a quorum returns."""
     net = cluster(security=SECURITY)
     client = net.connect("n1", "a")
     _create(client)
@@ -128,8 +128,8 @@ def test_a_lost_quorum_is_announced(with_leader: bool) -> None:  # noqa: FBT001 
 
 
 @pytest.mark.req("EVT-ADV-013")
-def test_a_quorum_that_is_there_is_not_lost() -> None:
-    """One server of three less, or a stream that has a single server, is no lost quorum, however long it lasts."""
+def test_no_quorum_lost_advisory_while_a_quorum_remains() -> None:
+    """Neither the loss of one server in three nor a single-replica stream ever causes the advisory."""
     net = cluster(security=SECURITY)
     client = net.connect("n1", "a")
     _create(client)
@@ -142,8 +142,8 @@ def test_a_quorum_that_is_there_is_not_lost() -> None:
 
 
 @pytest.mark.req("EVT-ADV-015")
-def test_a_leader_of_the_metadata_is_announced() -> None:
-    """The system account hears which server leads the metadata, by its id, and who else could; nobody else does."""
+def test_meta_leader_election_is_announced_to_the_system_account() -> None:
+    """Only the system account receives the advisory, which has the meta leader's ID and the replicas."""
     net = cluster(security=SECURITY)
     admin, client = net.connect("n1", "s"), net.connect("n1", "a")
     for listener in (admin, client):
@@ -162,7 +162,7 @@ def test_a_leader_of_the_metadata_is_announced() -> None:
 
 
 def _limit(net: ClusterNet, changes: int, questions: int) -> None:
-    """Let so many requests wait at each server."""
+    """Set the limits of each server's API request queues."""
     bounds = JetStreamBounds(request_queue_limit=changes, info_queue_limit=questions)
     for name in net.names:
         net.step(name, LimitsChanged(1 << 20, 4096, 65_536, 2 * MINUTE, 2, bounds))
@@ -170,7 +170,7 @@ def _limit(net: ClusterNet, changes: int, questions: int) -> None:
 
 @pytest.mark.req("EVT-ADV-017", "STR-API-017")
 def test_requests_beyond_the_limit_are_dropped() -> None:
-    """Where no other server agrees, so many changes wait as the limit says; how many were dropped is told."""
+    """Without a quorum, requests queue up to the limit, and an advisory reports how many were dropped."""
     net = cluster(security=SECURITY)
     _limit(net, 3, 0)
     leader = net.leader()
@@ -195,8 +195,8 @@ def test_requests_beyond_the_limit_are_dropped() -> None:
 
 
 @pytest.mark.req("EVT-ADV-017", "STR-API-017")
-def test_updates_that_wait_for_one_another_count() -> None:
-    """Of the updates of one stream, too, so many wait as the limit says; later ones are taken again."""
+def test_queued_updates_of_one_stream_count_towards_the_limit() -> None:
+    """Updates of one stream also queue only up to the limit, and later updates are accepted again."""
     net = cluster(security=SECURITY)
     _limit(net, 3, 0)
     client = net.connect(net.leader(), "a")
@@ -208,8 +208,8 @@ def test_updates_that_wait_for_one_another_count() -> None:
 
 
 @pytest.mark.req("EVT-ADV-017", "STR-API-018")
-def test_questions_beyond_the_limit_are_dropped() -> None:
-    """Requests that only ask for something have a limit of their own: changes do not wait for them."""
+def test_info_requests_beyond_their_own_limit_are_dropped() -> None:
+    """Read-only requests have their own queue limit, and do not delay requests that make changes."""
     net = cluster(security=SECURITY)
     client, admin = net.connect(net.leader(), "a"), net.connect(net.leader(), "s")
     _create(client)

@@ -1,4 +1,4 @@
-"""Who founds a cluster, and which servers do not belong together."""
+"""Which servers bootstrap a cluster, and which servers are incompatible."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from refjs.cluster.hello import NOT_REFJS_TEXT, Hello, why_not
 
 
 class Talk:
-    """Servers that meet one after the other, each with the routes that it is configured to."""
+    """Servers that connect one after another, each with its configured routes."""
 
     def __init__(self, **routes: str) -> None:
         self.routes = {name: words.split() for name, words in routes.items()}
@@ -20,7 +20,7 @@ class Talk:
         self.founded: dict[str, tuple[str, ...]] = {}
 
     def meet(self, *there: str) -> dict[str, tuple[str, ...]]:
-        """Let those who are ``there`` talk until nothing is new; return who founds a cluster with whom."""
+        """Exchange handshakes among the servers ``there`` until they converge. Return each one's initial members."""
         before: list[Hello] = []
         while before != list(self.said.values()):
             before = list(self.said.values())
@@ -51,14 +51,14 @@ class Talk:
     ],
     ids=["all", "others", "ring", "chain"],
 )
-def test_all_whom_routes_lead_to_found_the_cluster_together(routes: dict[str, str]) -> None:
-    """Whatever routes are configured, all servers name the same members when all are there."""
+def test_servers_agree_on_initial_members_for_any_route_topology(routes: dict[str, str]) -> None:
+    """Whatever routes are configured, all servers choose the same members once all of them are running."""
     assert Talk(**routes).meet("a", "b", "c") == dict.fromkeys("abc", ("a", "b", "c"))
 
 
 @pytest.mark.req("CLU-MET-003")
-def test_nobody_founds_a_cluster_while_somebody_is_missing() -> None:
-    """Two servers of three wait for the third, since that might know of a cluster."""
+def test_cluster_is_not_bootstrapped_while_a_server_is_missing() -> None:
+    """Two servers of three wait for the third, because it might know of an existing cluster."""
     talk = Talk(a="a b c", b="a b c", c="a b c")
     assert talk.meet("a", "b") == {}
     assert talk.meet("a", "b", "c") == dict.fromkeys("abc", ("a", "b", "c"))
@@ -66,23 +66,23 @@ def test_nobody_founds_a_cluster_while_somebody_is_missing() -> None:
 
 @pytest.mark.req("CLU-MET-003")
 def test_a_seed_waits_for_another_server() -> None:
-    """A server whose routes lead to itself alone, or nowhere yet, founds no cluster of one by accident."""
+    """A server whose routes lead only to itself, or to no running server, does not form a cluster of one."""
     talk = Talk(seed="seed", b="seed", c="b")
     assert talk.meet("seed") == {}
     assert talk.meet("b") == {}
     assert talk.meet("seed", "b") == dict.fromkeys(("seed", "b"), ("b", "seed"))
 
 
-def test_who_meets_a_member_founds_nothing() -> None:
-    """A server that comes back without its disk, or comes anew, waits until it is let in."""
+def test_server_that_meets_an_existing_member_does_not_bootstrap() -> None:
+    """A new or wiped server waits until the existing cluster admits it."""
     mind = Bootstrap("c")
     member = Hello("a", "a", jetstream=True, bootstrapped=True, initial_members=("a", "b", "c"))
     fresh = Hello("b", "b", jetstream=True, initial_members=("a", "b", "c"))
     assert mind.consider([member, fresh], [member, fresh]) == ()
 
 
-def test_servers_without_jetstream_are_no_founders() -> None:
-    """A route to a server without JetStream is as good as one to nobody who counts."""
+def test_servers_without_jetstream_are_not_initial_members() -> None:
+    """A route to a server without JetStream does not count for the bootstrap."""
     other = Hello("b", "b")
     assert Bootstrap("a").consider([other], [other]) == ("a",)
 
@@ -103,6 +103,6 @@ ALIKE = 'Remote server has a duplicate name: "a" is at h:7 and at h:8; give one 
         (Hello("", "b", "C"), "a server must have an ID and a name without spaces"),
     ],
 )
-def test_who_does_not_belong_together_is_told_why(theirs: Hello, reason: str) -> None:
-    """Servers form a cluster where name, protocol and cluster allow it, and say what does not."""
+def test_incompatible_route_is_rejected_with_a_reason(theirs: Hello, reason: str) -> None:
+    """A route is accepted if the server name, protocol and cluster name are compatible, or else gets a reason."""
     assert why_not(OURS, theirs) == reason

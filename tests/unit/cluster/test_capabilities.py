@@ -69,7 +69,7 @@ def test_a_server_has_the_capabilities_of_its_latest_handshake() -> None:
     assert not view.understands("never-seen", FORMAT)
 
 
-def test_only_the_members_of_a_group_count() -> None:
+def test_capability_check_covers_only_the_groups_members() -> None:
     """A server without a capability holds back only the groups that it is in or is about to join."""
     net = cluster()
     net.connect("n1").api("STREAM.CREATE.S", {"name": "S", "num_replicas": 2})

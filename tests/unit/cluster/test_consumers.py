@@ -1,4 +1,4 @@
-"""Consumers of replicated streams: served by the stream's leader, asked from any server, and carried on by the next."""
+"""Consumers of replicated streams are served by the stream's leader, reachable from any server, and fail over."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ ACK_WAIT = 5 * SECOND
 
 
 class Delivered(NamedTuple):
-    """What an ack subject says of a delivery."""
+    """The delivery metadata in an ack subject."""
 
     times: int
     seq: int
@@ -45,7 +45,7 @@ def consume(client: Client, **config: object) -> Any:  # noqa: ANN401 - JSON
 
 
 def fetch(net: ClusterNet, client: Client, batch: int) -> list[MsgReceived]:
-    """Pull what is there, at most ``batch``."""
+    """Pull up to ``batch`` messages without waiting."""
     inbox = f"pull.{client.server}.{net.now}"
     sid = client.sub(inbox)
     client.messages.clear()
@@ -71,7 +71,7 @@ def info(client: Client) -> Any:  # noqa: ANN401 - JSON
 
 @pytest.mark.req("CLU-RD-001", "CLU-CON-001", "CON-API-012")
 def test_a_consumer_is_created_and_seen_at_any_server(clients: list[Client]) -> None:
-    """Whichever server is asked, the consumer is created, named, listed and shown alike."""
+    """Creating, naming, listing and describing a consumer give the same result on every server."""
     made = consume(clients[0])
     assert made["num_pending"] == 10
 
@@ -83,7 +83,7 @@ def test_a_consumer_is_created_and_seen_at_any_server(clients: list[Client]) -> 
 
 @pytest.mark.req("CON-PUL-001", "CON-ACK-002")
 def test_messages_are_pulled_and_acknowledged_through_any_server(net: ClusterNet, clients: list[Client]) -> None:
-    """Each message is delivered once between clients of all servers, and acks count wherever they are sent."""
+    """Each message is delivered once across the clients of all servers, and acks work through any server."""
     consume(clients[0])
     got = [message for client in clients for message in fetch(net, client, 4)]
 
@@ -98,7 +98,7 @@ def test_messages_are_pulled_and_acknowledged_through_any_server(net: ClusterNet
 
 @pytest.mark.req("CLU-CON-003")
 def test_an_ack_is_confirmed_when_a_quorum_has_it(net: ClusterNet, clients: list[Client]) -> None:
-    """A confirmation asked for comes after a quorum stored the ack, and not before."""
+    """A synchronous ack is confirmed only after a quorum has stored it."""
     consume(clients[0])
     leader = net.leader(STREAM)
     client = next(client for client in clients if client.server == leader)
@@ -118,10 +118,10 @@ def test_an_ack_is_confirmed_when_a_quorum_has_it(net: ClusterNet, clients: list
 @pytest.mark.parametrize(
     ("messages", "less", "status"), [(2, 1, b"NATS/1.0 409 Message Size Exceeds MaxBytes"), (1, 0, b"")]
 )
-def test_a_message_that_is_settled_on_its_way_uses_up_no_request(
+def test_ack_that_cancels_a_redelivery_leaves_the_pull_budget_intact(
     net: ClusterNet, clients: list[Client], messages: int, less: int, status: bytes
 ) -> None:
-    """An ack that is ahead of a redelivery leaves the request that was to get it its number of messages, and bytes."""
+    """If an ack overtakes a redelivery, the pull request keeps its full message count and byte limit."""
     consume(clients[0], max_ack_pending=1)
     leader = net.connect(clients[0].api("STREAM.INFO.S")["cluster"]["leader"])
     (first,) = fetch(net, leader, 1)
@@ -140,8 +140,8 @@ def test_a_message_that_is_settled_on_its_way_uses_up_no_request(
 
 
 @pytest.mark.req("CLU-CON-001", "CLU-CON-002", "CON-ACK-010")
-def test_the_next_leader_goes_on_where_the_last_one_stood(net: ClusterNet, clients: list[Client]) -> None:
-    """After a change of leader acked messages are done, open ones come again with a higher count, new ones go on."""
+def test_new_leader_resumes_from_the_consumers_state(net: ClusterNet, clients: list[Client]) -> None:
+    """After a failover, acked messages stay acked, pending ones are redelivered with a higher count, then new ones."""
     consume(clients[0])
     first = fetch(net, clients[0], 5)
     for message in first[:2]:
@@ -164,7 +164,7 @@ def test_the_next_leader_goes_on_where_the_last_one_stood(net: ClusterNet, clien
 
 @pytest.mark.req("CLU-CON-002")
 def test_the_ack_floor_never_moves_back(net: ClusterNet, clients: list[Client]) -> None:
-    """Over several leaders, each killed amid acks, the ack floor that clients see only rises."""
+    """The ack floor that clients see never decreases while successive leaders are killed with acks in flight."""
     consume(clients[0], ack_wait=2 * SECOND)
     floors = [0]
     for _ in range(4):
@@ -188,7 +188,7 @@ def test_the_ack_floor_never_moves_back(net: ClusterNet, clients: list[Client]) 
 
 
 @pytest.mark.req("CLU-CON-002", "CON-PUL-017")
-def test_who_waits_is_told_that_the_leader_went(net: ClusterNet, clients: list[Client]) -> None:
+def test_waiting_pull_gets_409_when_the_leader_steps_down(net: ClusterNet, clients: list[Client]) -> None:
     """A waiting pull request is answered 409 when its leader steps down, so that the client asks again."""
     consume(clients[0], deliver_policy="new")
     leader = net.leader(STREAM)
@@ -207,8 +207,10 @@ def test_who_waits_is_told_that_the_leader_went(net: ClusterNet, clients: list[C
 
 @pytest.mark.req("CLU-CON-002", "CON-PUL-017")
 @pytest.mark.parametrize("batch", [1, 3, 20])
-def test_who_was_about_to_be_served_is_told_too(net: ClusterNet, clients: list[Client], batch: int) -> None:
-    """The leader has chosen messages for the request, and goes before their delivery is committed."""
+def test_pull_with_uncommitted_deliveries_gets_409_on_leader_loss(
+    net: ClusterNet, clients: list[Client], batch: int
+) -> None:
+    """The leader has chosen messages for the request, but loses leadership before their delivery is committed."""
     consume(clients[0])
     leader = net.leader(STREAM)
     client = next(client for client in clients if client.server == leader)
@@ -221,8 +223,8 @@ def test_who_was_about_to_be_served_is_told_too(net: ClusterNet, clients: list[C
 
 
 @pytest.mark.req("CLU-CON-001", "CON-PSH-001", "CON-PSH-002")
-def test_a_push_consumer_delivers_to_wherever_somebody_listens(net: ClusterNet, clients: list[Client]) -> None:
-    """Messages are pushed to a subscriber on any server, from the time it is there, also by the next leader."""
+def test_push_consumer_delivers_to_any_server_across_a_failover(net: ClusterNet, clients: list[Client]) -> None:
+    """Messages are pushed to a subscriber on any server once it subscribes, and the next leader continues."""
     consume(clients[0], deliver_subject="push", ack_policy="none")
     net.run(SECOND)
     leader = net.leader(STREAM)
@@ -241,7 +243,7 @@ def test_a_push_consumer_delivers_to_wherever_somebody_listens(net: ClusterNet, 
 
 @pytest.mark.req("CON-API-013")
 def test_a_deleted_consumer_is_gone_from_every_replica(net: ClusterNet, clients: list[Client]) -> None:
-    """After a delete asked for anywhere no server knows the consumer, and requests to it find nobody."""
+    """After a delete through any server, no server knows the consumer, and pull requests get no responders."""
     consume(clients[0])
     assert clients[2].api("CONSUMER.DELETE.S.c")["success"]
     net.run(2 * SECOND)
@@ -254,8 +256,8 @@ def test_a_deleted_consumer_is_gone_from_every_replica(net: ClusterNet, clients:
 
 
 @pytest.mark.req("CON-INA-001")
-def test_an_abandoned_consumer_goes_also_where_its_leader_went(net: ClusterNet, clients: list[Client]) -> None:
-    """A consumer that nobody asks for is deleted after its threshold, counted anew by a new leader."""
+def test_inactive_consumer_is_deleted_after_a_leader_change(net: ClusterNet, clients: list[Client]) -> None:
+    """An unused consumer is deleted after its inactive threshold, which a new leader starts counting again."""
     consume(clients[0], inactive_threshold=10 * SECOND)
     net.kill(net.leader(STREAM))
     net.elect(STREAM)
@@ -268,8 +270,8 @@ def test_an_abandoned_consumer_goes_also_where_its_leader_went(net: ClusterNet, 
 
 
 @pytest.mark.req("STR-RET-001")
-def test_work_is_done_once_over_all_servers(net: ClusterNet, clients: list[Client]) -> None:
-    """A work queue's message goes from every replica when it is acknowledged, and not before."""
+def test_acked_work_queue_message_is_removed_from_every_replica(net: ClusterNet, clients: list[Client]) -> None:
+    """A work queue message is removed from every replica when it is acknowledged, and not before."""
     config = {"name": "W", "subjects": ["w"], "num_replicas": 3, "retention": "workqueue"}
     clients[0].api("STREAM.CREATE.W", config)
     durable = {"durable_name": "d", "ack_policy": "explicit"}
@@ -288,7 +290,7 @@ def test_work_is_done_once_over_all_servers(net: ClusterNet, clients: list[Clien
 
 
 def race(net: ClusterNet, clients: list[Client], stream: dict[str, object], *configs: dict[str, str]) -> list[int]:
-    """Ask for consumers of a new stream at all servers at once; return the code of each refusal, 0 for one made."""
+    """Create consumers of a new stream concurrently on all servers. Return the error codes, with 0 for success."""
     body = {"name": "R", "subjects": ["r.*"], "num_replicas": 3, **stream}
     assert "error" not in clients[0].api("STREAM.CREATE.R", body)
     asked = []
@@ -302,8 +304,8 @@ def race(net: ClusterNet, clients: list[Client], stream: dict[str, object], *con
 
 
 @pytest.mark.req("CLU-CON-004")
-def test_consumers_that_are_being_made_count(net: ClusterNet, clients: list[Client]) -> None:
-    """Of six that are asked for at once two are made where there may be two, and each answer says which."""
+def test_concurrent_consumer_creates_respect_max_consumers(net: ClusterNet, clients: list[Client]) -> None:
+    """With a limit of two consumers, two of six concurrent requests succeed and the others get an error."""
     named = [{"name": f"c{number}", "durable_name": f"c{number}"} for number in range(6)]
     assert race(net, clients, {"max_consumers": 2}, *named) == [0, 0, 10026, 10026, 10026, 10026]
     assert clients[0].api("CONSUMER.NAMES.R")["total"] == 2
@@ -315,17 +317,17 @@ def test_consumers_that_are_being_made_count(net: ClusterNet, clients: list[Clie
     [({}, "cc", 10148), ({"retention": "workqueue"}, "cd", 10099)],
     ids=["one name", "one work queue"],
 )
-def test_consumers_that_are_made_at_once_do_not_contradict(
+def test_only_one_of_two_conflicting_concurrent_consumers_is_created(
     net: ClusterNet, clients: list[Client], stream: dict[str, object], names: str, refusal: int
 ) -> None:
-    """Of two that cannot both be, one is made, and the other is told why not."""
+    """Of two consumers that cannot coexist, one is created and the other request gets an error."""
     wishes = [{"name": name, "durable_name": name, "description": f"{position}"} for position, name in enumerate(names)]
     assert race(net, clients, stream, *wishes) == [0, refusal]
 
 
 @pytest.mark.req("CLU-CON-004", "CON-API-013")
-def test_a_consumer_that_is_made_again_at_once_begins_anew(net: ClusterNet, clients: list[Client]) -> None:
-    """What its forerunner was about to deliver when it was deleted says nothing of the new one."""
+def test_immediately_recreated_consumer_starts_from_scratch(net: ClusterNet, clients: list[Client]) -> None:
+    """Deliveries that the deleted consumer had in flight do not affect the new consumer."""
     consume(clients[0])
     leader = net.leader(STREAM)
     client = next(client for client in clients if client.server == leader)
@@ -349,8 +351,8 @@ def test_a_consumer_that_is_made_again_at_once_begins_anew(net: ClusterNet, clie
 
 
 @pytest.mark.req("CLU-CON-004", "CON-PAU-001")
-def test_changes_of_one_consumer_are_judged_one_after_the_other(net: ClusterNet, clients: list[Client]) -> None:
-    """An update that comes right behind a pause leaves it paused, and a pause behind a delete finds nothing."""
+def test_requests_for_one_consumer_are_validated_in_order(net: ClusterNet, clients: list[Client]) -> None:
+    """An update right after a pause leaves the consumer paused, and a pause right after a delete finds no consumer."""
     consume(clients[0])
     client = next(client for client in clients if client.server == net.leader(STREAM))
     pause = json.dumps({"pause_until": "2033-01-01T00:00:00Z"}).encode()
@@ -366,8 +368,8 @@ def test_changes_of_one_consumer_are_judged_one_after_the_other(net: ClusterNet,
 
 @pytest.mark.req("CLU-INF-001", "CLU-PLC-005")
 @pytest.mark.long
-def test_a_consumer_shows_the_replicas_that_it_asks_for(clients: list[Client]) -> None:
-    """The info names the leader and as many others as are wanted: none for one replica, or a short life."""
+def test_consumer_info_lists_the_configured_number_of_replicas(clients: list[Client]) -> None:
+    """The info lists the leader and the requested followers, and none for a single-replica or ephemeral consumer."""
     leader = clients[0].api("STREAM.INFO.S")["cluster"]["leader"]
     for config, others in (({"num_replicas": 0}, 2), ({"num_replicas": 3}, 2), ({"num_replicas": 2}, 1)):
         shown = consume(clients[0], **config)["cluster"]

@@ -1,4 +1,4 @@
-"""Mirrors and sources among replicated streams: whoever leads copies, and who leads next goes on from there."""
+"""Mirrors and sources of replicated streams: the leader copies, and the next leader resumes where it stopped."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def create(client: Client, name: str, **config: object) -> None:
 
 
 def payloads(client: Client, name: str) -> list[str]:
-    """Return what a stream holds, in its order."""
+    """Return the payloads in a stream, in order."""
     state = client.api(f"STREAM.INFO.{name}")["state"]
     found = [client.api(f"STREAM.MSG.GET.{name}", {"seq": seq}) for seq in range(1, state["last_seq"] + 1)]
     return [b64decode(each["message"]["data"]).decode() for each in found]
@@ -32,7 +32,7 @@ def publish(net: ClusterNet, client: Client, first: int, count: int) -> None:
     """Store numbered messages, each acknowledged."""
     for number in range(first, first + count):
         answer = client.store("o.a", b"%d" % number)
-        while answer is None:  # nobody leads now
+        while answer is None:  # the stream has no leader at the moment
             net.run(SECOND)
             answer = client.store("o.a", b"%d" % number)
 
@@ -40,8 +40,8 @@ def publish(net: ClusterNet, client: Client, first: int, count: int) -> None:
 @pytest.mark.req("STR-SRC-007", "STR-MIR-004", "STR-MIR-009")
 @pytest.mark.parametrize("retention", ["limits", "workqueue"])
 @pytest.mark.parametrize("ends", ["the leader that copies", "the leader of the origin"])
-def test_copies_go_on_under_another_leader(retention: str, ends: str) -> None:
-    """Nothing is lost and nothing comes twice when a leader ends in the midst of copying."""
+def test_mirror_and_source_resume_after_a_leader_failure(retention: str, ends: str) -> None:
+    """No message is lost or duplicated when a leader fails during copying."""
     net = cluster(seed=7)
     client = net.connect("n1")
     create(client, "O", subjects=["o.*"], retention=retention)
@@ -66,8 +66,8 @@ def test_copies_go_on_under_another_leader(retention: str, ends: str) -> None:
 
 
 @pytest.mark.req("STR-SRC-007")
-def test_a_source_changes_while_it_is_copied() -> None:
-    """What is on its way from a source when an update describes it anew comes once, and in its place."""
+def test_updating_a_source_in_flight_keeps_order_without_duplicates() -> None:
+    """Messages that are in flight when an update changes their source are stored once and in order."""
     net = cluster(seed=7)
     client = net.connect("n1")
     create(client, "O", subjects=["o.*"])

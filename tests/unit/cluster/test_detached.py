@@ -68,7 +68,7 @@ def _filled(compact_entries: int = 10_000) -> tuple[ClusterNet, str]:
 
 
 @pytest.mark.parametrize("compact_entries", [10_000, 2])
-def test_changes_made_alone_reach_the_cluster(compact_entries: int) -> None:
+def test_changes_made_in_standalone_mode_survive_rejoining(compact_entries: int) -> None:
     """Publishes and acknowledgements survive a restart and the return, whether or not the logs were compacted."""
     net, holder = _filled(compact_entries)
     alone = Alone(net.disks[holder], net.now)
@@ -91,7 +91,7 @@ def test_changes_made_alone_reach_the_cluster(compact_entries: int) -> None:
     assert client.api("STREAM.UPDATE.ONE", {"name": "ONE", "max_msgs": 3})["state"]["messages"] == 3
 
 
-def test_the_metadata_of_the_cluster_is_not_changed() -> None:
+def test_standalone_member_cannot_change_cluster_metadata() -> None:
     """A stream of the cluster cannot be updated or deleted. New streams are stored apart from the cluster's."""
     net, holder = _filled()
     alone = Alone(net.disks[holder], net.now)

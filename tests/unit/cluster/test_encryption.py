@@ -1,4 +1,4 @@
-"""What a cluster stores can be read with its key, by nobody else, and under a new key after the old one was changed."""
+"""A cluster's stored data is readable only with its key, and remains readable after the key is changed."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def keys(key: str, prev_key: str = "", kind: str = CHACHA) -> ConfiguredKeys:
 
 
 def filled(keyring: Keyring, compact_entries: int) -> ClusterNet:
-    """Return a cluster that keeps messages and a consumer, in its logs or, where these are short, in snapshots."""
+    """Return a cluster with messages and consumers, stored in snapshots if ``compact_entries`` is small."""
     net = cluster(keys=keyring, security=SECURITY, compact_entries=compact_entries)
     client = net.connect("n1", "a")
     for replicas in (1, 3):
@@ -46,7 +46,7 @@ def filled(keyring: Keyring, compact_entries: int) -> ClusterNet:
 
 
 def restarted(net: ClusterNet, keyring: Keyring) -> tuple[int, int]:
-    """Start all servers again with other keys; return how many messages the streams have then."""
+    """Restart all servers with ``keyring``, and return the message count of each stream."""
     net.keys = keyring
     for name in net.names:
         if name in net.nodes:
@@ -74,8 +74,8 @@ def contents(disk: MemoryDisk) -> dict[str, bytes]:
 @pytest.mark.req("CFG-JS-005")
 @pytest.mark.parametrize("kind", [AES, CHACHA])
 @pytest.mark.parametrize("compact_entries", [10_000, 5])
-def test_nothing_stands_in_any_file_as_it_is(kind: str, compact_entries: int) -> None:
-    """With a key no file of any server has a subject, payload or name, in logs or snapshots; without one all do."""
+def test_encrypted_store_has_no_plaintext_in_any_file(kind: str, compact_entries: int) -> None:
+    """With a key, no log or snapshot contains a subject, payload or name. Without a key, all of them appear."""
     assert leaks(filled(NoKeys(), compact_entries)) == list(SECRETS)
     net = filled(keys("k", kind=kind), compact_entries)
     assert leaks(net) == []
@@ -93,8 +93,10 @@ def test_nothing_stands_in_any_file_as_it_is(kind: str, compact_entries: int) ->
         pytest.param(NoKeys(), keys("k"), keys("k"), id="a first key"),
     ],
 )
-def test_a_changed_key_encrypts_anew(before: Keyring, after: Keyring, then: Keyring, compact_entries: int) -> None:
-    """One start with the old key at hand is enough, for every group that a server has."""
+def test_key_or_cipher_change_reencrypts_the_store(
+    before: Keyring, after: Keyring, then: Keyring, compact_entries: int
+) -> None:
+    """One start with the previous key available re-encrypts every group on a server."""
     net = filled(before, compact_entries)
     assert restarted(net, after) == (MESSAGES, MESSAGES)
     assert leaks(net) == []
@@ -118,7 +120,7 @@ def test_an_erased_message_does_not_prevent_a_change_of_the_key(before: Keyring)
 @pytest.mark.req("CFG-JS-005")
 @pytest.mark.parametrize("wrong", [keys("wrong"), NoKeys()])
 def test_a_wrong_key_is_refused_and_touches_nothing(wrong: Keyring) -> None:
-    """A server with another key, or none, does not take part, and leaves every byte as it was."""
+    """A server with a wrong key or no key fails to start, and leaves its files unchanged."""
     net = filled(keys("right"), 10_000)
     net.kill("n1")
     before = contents(net.disks["n1"])
@@ -130,12 +132,12 @@ def test_a_wrong_key_is_refused_and_touches_nothing(wrong: Keyring) -> None:
 
 
 class EndError(Exception):
-    """The process has ended here."""
+    """Simulates a crash of the process."""
 
 
 @pytest.mark.req("CFG-JS-005")
-def test_an_end_in_the_middle_of_a_change_loses_nothing() -> None:
-    """Whichever write of a change of keys is the last one, the next start has everything, under the new key."""
+def test_crash_during_a_key_change_loses_nothing() -> None:
+    """After a crash at any write of a key change, the next start has all the data, encrypted with the new key."""
     net = filled(keys("old"), 10_000)
     net.keys = keys("new", "old")
     for name in net.names:

@@ -1,4 +1,4 @@
-"""Errors that only a cluster answers: each is provoked, and its status, code and text are those of the catalogue."""
+"""Errors that only a cluster returns, each checked against the catalogue's status, code and text."""
 
 from __future__ import annotations
 
@@ -41,14 +41,14 @@ def consumer(client: Client, replicas: int) -> Any:  # noqa: ANN401 - JSON
 
 
 def error(answer: Any) -> tuple[int, int, str]:  # noqa: ANN401 - JSON
-    """Return status, code and text of a refusal."""
+    """Return the status, code and description of an error response."""
     found = answer["error"]
     return found["code"], found["err_code"], found["description"]
 
 
 @pytest.mark.req("ERR-10005", "ERR-10123", "ERR-10129", "CLU-CHG-008", "ERR-GEN-004")
-def test_a_stream_cannot_be_kept_as_it_is_asked_for(client: Client) -> None:
-    """Too few servers, two changes at once, and a move that is none are each told by their own code."""
+def test_invalid_move_or_scale_requests_get_specific_errors(client: Client) -> None:
+    """Too few servers, a combined move and scale, and cancelling a nonexistent move each have their own code."""
     assert "error" not in stream(client, placement={"tags": ["a"]})
     both = stream(client, "UPDATE", num_replicas=2, placement={"tags": ["b"]})
     assert error(both) == (400, 10123, "can not move and scale a stream in a single update")
@@ -60,15 +60,15 @@ def test_a_stream_cannot_be_kept_as_it_is_asked_for(client: Client) -> None:
 
 
 def hang(net: ClusterNet) -> None:
-    """Let n2 and n3 be there, but learn nothing of what any stream holds."""
+    """Keep n2 and n3 running, but drop all messages of stream groups to them."""
     net.loses = lambda _source, target, message: (
         target != "n1" and isinstance(message, GroupMessage) and message.group != META
     )
 
 
 @pytest.mark.req("ERR-10124", "CLU-CHG-004")
-def test_a_stream_on_its_way_goes_nowhere_else(net: ClusterNet, client: Client) -> None:
-    """While a stream moves it can neither move again nor be scaled; an update that names no placement is none."""
+def test_moving_stream_rejects_another_move_or_scale(net: ClusterNet, client: Client) -> None:
+    """A moving stream can be neither moved again nor scaled. An update without a placement is not a move."""
     stream(client, placement={"tags": ["one"]})
     hang(net)
     there = {"placement": {"tags": ["b"]}}
@@ -81,8 +81,8 @@ def test_a_stream_on_its_way_goes_nowhere_else(net: ClusterNet, client: Client) 
 
 
 @pytest.mark.req("ERR-10226", "CLU-CHG-004")
-def test_a_stream_that_grows_does_not_move(net: ClusterNet, client: Client) -> None:
-    """While a stream gets more replicas it cannot move, but their number may change again."""
+def test_stream_cannot_move_while_it_scales_up(net: ClusterNet, client: Client) -> None:
+    """While a stream scales up it cannot move, but its replica count may change again."""
     stream(client, placement={"tags": ["one"]})
     stream(client, "UPDATE")
     hang(net)
@@ -93,8 +93,8 @@ def test_a_stream_that_grows_does_not_move(net: ClusterNet, client: Client) -> N
 
 
 @pytest.mark.req("ERR-10008", "CLU-MET-005")
-def test_a_server_without_the_others_says_so(net: ClusterNet, client: Client) -> None:
-    """Ten seconds after the others went, what only the cluster knows is refused; before, nobody answers."""
+def test_isolated_server_answers_temporarily_unavailable(net: ClusterNet, client: Client) -> None:
+    """An isolated server does not answer metadata requests at first, and rejects them after ten seconds."""
     net.isolate("n1")
     assert client.api("STREAM.NAMES", timeout=SECOND) is None
     net.run(15 * SECOND)
@@ -104,8 +104,8 @@ def test_a_server_without_the_others_says_so(net: ClusterNet, client: Client) ->
 
 
 @pytest.mark.req("ERR-10040", "ERR-10075")
-def test_a_server_cannot_be_replaced(client: Client) -> None:
-    """Who does not keep the stream cannot be taken from it, and who does needs somebody in its place."""
+def test_peer_remove_fails_for_a_non_member_or_without_a_spare(client: Client) -> None:
+    """A server without a replica cannot be removed from a stream, and one with a replica needs a replacement."""
     stream(client, num_replicas=3)
     unknown = client.api("STREAM.PEER.REMOVE.S", {"peer": "zz"})
     assert error(unknown) == (400, 10040, "peer not a member")
@@ -113,8 +113,8 @@ def test_a_server_cannot_be_replaced(client: Client) -> None:
 
 
 @pytest.mark.req("ERR-10126", "ERR-10134")
-def test_a_consumer_has_replicas_that_its_stream_has(client: Client) -> None:
-    """A consumer has no more replicas than its stream, and just as many where the stream waits for it."""
+def test_consumer_replicas_must_fit_the_streams_replicas(client: Client) -> None:
+    """A consumer has at most as many replicas as its stream, and exactly as many with interest retention."""
     stream(client, num_replicas=2, retention="interest")
     assert error(consumer(client, 3)) == (400, 10126, "consumer config replica count exceeds parent stream")
     text = "consumer config replicas must match interest retention stream's replicas"
@@ -123,8 +123,8 @@ def test_a_consumer_has_replicas_that_its_stream_has(client: Client) -> None:
 
 
 @pytest.mark.req("ERR-10044", "ERR-10202")
-def test_one_server_leaves_at_a_time(net: ClusterNet) -> None:
-    """A server that nobody knows cannot leave, and none can while another one is about to."""
+def test_server_remove_fails_if_unknown_or_another_is_in_progress(net: ClusterNet) -> None:
+    """An unknown server cannot be removed, and no server can be while another removal is in progress."""
     leader = net.leader()
     admin = net.connect(leader, "s")
     unknown = admin.api("SERVER.REMOVE", {"peer": "zz"})

@@ -1,4 +1,4 @@
-"""A fast batch on a replicated stream, whose messages are decided a moment after they came."""
+"""Fast batches on a replicated stream, where messages are committed shortly after they arrive."""
 
 from __future__ import annotations
 
@@ -28,8 +28,8 @@ def _leading() -> tuple[ClusterNet, Client]:
 
 @pytest.mark.req("STR-FST-010", "CLU-PUB-001")
 @pytest.mark.parametrize("end", ["1.0 2.1 3.3", "1.0 2.1 1.0", "1.0 2.1 3.2"])
-def test_a_batch_ends_when_a_quorum_has_it(end: str) -> None:
-    """However a batch ends, it is acknowledged when its messages are stored, and not as long as they may be lost."""
+def test_batch_is_acknowledged_only_after_a_quorum_stores_it(end: str) -> None:
+    """However a batch ends, it is acknowledged once its messages are stored, and not while they could be lost."""
     net, client = _leading()
     net.isolate(client.server)
     _publish(client, end)

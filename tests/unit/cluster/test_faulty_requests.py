@@ -48,7 +48,9 @@ def test_a_system_request_that_needs_a_higher_api_level_is_refused(net: ClusterN
 
 @pytest.mark.req("STR-API-011", "STR-API-012")
 @pytest.mark.parametrize(("endpoint", "code"), [("INFO", 10038), ("PAUSE", 10025), ("DELETE", None)])
-def test_some_consumer_requests_check_their_body_first(net: ClusterNet, endpoint: str, code: int | None) -> None:
+def test_consumer_info_and_pause_check_the_body_before_the_api_level(
+    net: ClusterNet, endpoint: str, code: int | None
+) -> None:
     """The other requests first check the API level and the account."""
     template = f"CONSUMER.{endpoint}.{{stream}}.{{consumer}}"
     assert error_code(net, "a", template, TOO_HIGH) == (code or 10185)

@@ -1,4 +1,4 @@
-"""What only the leaders of streams know is gathered by whoever is asked."""
+"""The server that handles a request gathers the information that only the stream leaders have."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ def clients(net: ClusterNet) -> list[Client]:
 
 
 @pytest.mark.req("STR-INF-013", "CLU-RD-001")
-def test_a_list_shows_streams_wherever_they_are_kept(net: ClusterNet, clients: list[Client]) -> None:
-    """A list shows what each leader says of its stream; one whose server is gone is missing, after 4 s or at once."""
+def test_stream_list_gathers_all_leaders_and_reports_missing_streams(net: ClusterNet, clients: list[Client]) -> None:
+    """A list has each leader's stream info. A stream whose server is down is reported missing, after 4 s or at once."""
     for number in range(3):
         clients[0].api(f"STREAM.CREATE.S{number}", {"name": f"S{number}", "subjects": [f"s{number}"]})
     net.run(SECOND)
@@ -43,8 +43,8 @@ def test_a_list_shows_streams_wherever_they_are_kept(net: ClusterNet, clients: l
 
 
 @pytest.mark.req("STR-CFG-028")
-def test_limits_are_refused_that_consumers_exceed_elsewhere(clients: list[Client]) -> None:
-    """Wherever a stream and its consumers are kept, limits may not fall below what one of these asks for."""
+def test_consumer_limits_below_an_existing_consumer_are_rejected(clients: list[Client]) -> None:
+    """A stream's consumer limits may not drop below the settings of a consumer, whichever server hosts them."""
     for number in range(3):
         name = f"S{number}"
         stream = {"name": name, "subjects": [name]}

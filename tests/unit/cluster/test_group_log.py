@@ -15,7 +15,7 @@ LAZY = RaftRules(vote_before_sync=True, ack_before_sync=True)
 
 
 class CountingCodec:
-    """Entries that are words; counts what it decodes."""
+    """A codec for string entries that counts how many it decodes."""
 
     def __init__(self) -> None:
         self.decoded = 0
@@ -35,8 +35,8 @@ def opened(codec: CountingCodec, *peers: ServerId) -> tuple[Group, GroupLog[str]
     return group, GroupLog(group, codec)
 
 
-def test_a_leader_gets_back_what_it_proposed() -> None:
-    """A committed entry is the object proposed, with its index, once, and was not decoded for that."""
+def test_leader_gets_its_committed_proposal_back_without_decoding() -> None:
+    """A committed entry is returned once with its index, as the proposed object itself."""
     codec = CountingCodec()
     group, log = opened(codec, A)
     word = "word"
@@ -49,8 +49,8 @@ def test_a_leader_gets_back_what_it_proposed() -> None:
     assert codec.decoded == 0
 
 
-def test_a_log_leads_when_its_owner_has_taken_everything() -> None:
-    """Between a commit and its collection the owner's state is behind, and the log does not lead."""
+def test_log_leads_only_after_all_committed_entries_are_taken() -> None:
+    """Until the owner takes the committed entries, its state is behind, so ``leads`` returns false."""
     group, log = opened(CountingCodec(), A)
     assert log.leads()
     log.propose("word")
@@ -61,7 +61,7 @@ def test_a_log_leads_when_its_owner_has_taken_everything() -> None:
 
 
 def test_a_follower_decodes_what_others_proposed() -> None:
-    """Entries of another server are decoded, and those that are Raft's own are left out."""
+    """Entries from another server are decoded, and Raft's internal entries are skipped."""
     codec = CountingCodec()
     group, log = opened(codec, A, B)
     entries = [Entry(1, 3, EntryKind.NOOP, b""), Entry(2, 3, EntryKind.NORMAL, b"word")]
@@ -72,8 +72,8 @@ def test_a_follower_decodes_what_others_proposed() -> None:
     assert log.propose("no") == 0
 
 
-def test_a_snapshot_goes_before_what_follows_it() -> None:
-    """What was committed and not yet taken is in a snapshot that arrives, and is dropped for it."""
+def test_snapshot_replaces_committed_entries_not_yet_taken() -> None:
+    """An arriving snapshot includes the committed entries that were not yet taken, so those are dropped."""
     group, log = opened(CountingCodec(), A, B)
     group.raft.step(AppendEntries(B, A, 3, 0, 0, 1, [Entry(1, 3, EntryKind.NORMAL, b"old")]), 9 * SECOND)
     group.ready()

@@ -116,7 +116,7 @@ def _leaders(net: ClusterNet) -> tuple[str, str]:
 
 @pytest.mark.req("CLU-PUB-009")
 @pytest.mark.parametrize("cause", _CAUSES)
-def test_every_request_is_served(net: ClusterNet, cause: Callable[[ClusterNet], None]) -> None:
+def test_every_request_is_served_during_a_leader_transfer(net: ClusterNet, cause: Callable[[ClusterNet], None]) -> None:
     """A request of any kind that is sent at any moment of a handover gets its normal response."""
     idle = {"durable_name": "idle", "ack_policy": "explicit", "filter_subject": "s.none"}
     net.connect("n1", "A").api("CONSUMER.CREATE.S.idle", {"stream_name": "S", "config": idle})
@@ -178,7 +178,7 @@ def _pause(net: ClusterNet, lost: HandoverStage) -> None:
 
 
 @pytest.mark.req("CLU-PUB-009")
-def test_an_acknowledgement_and_a_last_publish_survive(net: ClusterNet) -> None:
+def test_ack_and_last_publish_of_a_leaving_client_survive_a_handover(net: ClusterNet) -> None:
     """An acknowledgement without a reply subject is applied, and so is the publish of a client that then leaves."""
     client = net.connect(net.followers(STREAM)[0], "A")
     client.sub("got")
@@ -211,7 +211,7 @@ def test_a_request_that_arrives_with_the_login_is_delayed(net: ClusterNet) -> No
 
 
 @pytest.mark.req("CLU-PUB-009")
-def test_other_traffic_is_not_delayed(net: ClusterNet) -> None:
+def test_traffic_for_other_streams_is_not_delayed(net: ClusterNet) -> None:
     """A pause affects only the connections that address the stream, and a silent server delays the transfer briefly."""
     leader = net.leader(STREAM)
     paused, other, far = net.connect("n1", "A"), net.connect("n1", "A"), net.connect("n1", "B")
@@ -227,7 +227,7 @@ def test_other_traffic_is_not_delayed(net: ClusterNet) -> None:
 
 
 @pytest.mark.req("CLU-PUB-009")
-def test_a_pause_ends_if_the_new_leader_is_not_heard(net: ClusterNet) -> None:
+def test_handover_pause_times_out_if_the_resume_notice_is_lost(net: ClusterNet) -> None:
     """A server resumes by itself after the pause timeout."""
     client = net.connect(net.leader(STREAM), "A")
     _pause(net, HandoverStage.RESUME)
@@ -237,7 +237,7 @@ def test_a_pause_ends_if_the_new_leader_is_not_heard(net: ClusterNet) -> None:
 
 
 @pytest.mark.req("CLU-PUB-009")
-def test_a_pause_ends_if_too_much_input_waits(net: ClusterNet) -> None:
+def test_handover_pause_ends_if_too_much_input_is_queued(net: ClusterNet) -> None:
     """The memory that delayed input occupies is limited."""
     client = net.connect(net.leader(STREAM), "A")
     _pause(net, HandoverStage.RESUME)

@@ -1,4 +1,4 @@
-"""Interest between servers: who hears what, whatever was lost on the way."""
+"""Subscription interest between servers: message routing, and recovery from lost interest updates."""
 
 from __future__ import annotations
 
@@ -30,19 +30,19 @@ def net() -> ClusterNet:
 
 
 def answers(client: Client, subject: str) -> bool:
-    """Tell whether a request on ``subject`` finds anybody."""
+    """Return whether a request on ``subject`` has any responders."""
     answer = client.request(subject, b"?", timeout=SECOND)
     return answer is None or not answer.headers.startswith(NO_RESPONDERS[:12])
 
 
 def routed(net: ClusterNet, subject: bytes) -> list[str]:
-    """Return to which servers messages on ``subject`` were sent."""
+    """Return the servers to which messages on ``subject`` were sent."""
     return [to for _, to, sent in net.sent if isinstance(sent, RouteTo) and sent.message.target == subject]
 
 
 @pytest.mark.req("PRO-DLV-001")
 def test_every_plain_subscription_of_the_cluster_gets_one_copy(net: ClusterNet) -> None:
-    """A message reaches each plain subscription once, on whichever server, over one copy for each server."""
+    """A message reaches each plain subscription once, and crosses each route at most once."""
     publisher, near, far = net.connect("n1"), net.connect("n1"), net.connect("n2")
     near.sub("a.*")
     far.sub("a.b")
@@ -58,8 +58,8 @@ def test_every_plain_subscription_of_the_cluster_gets_one_copy(net: ClusterNet) 
 
 
 @pytest.mark.req("PRO-DLV-002")
-def test_one_member_of_a_group_gets_the_message_and_each_is_as_likely(net: ClusterNet) -> None:
-    """Of a queue group over all servers one member gets each message, however many there are on a server."""
+def test_queue_members_across_servers_share_messages_evenly(net: ClusterNet) -> None:
+    """Each message goes to one member of a queue group, with equal chances however many members a server has."""
     publisher = net.connect("n1")
     members = [net.connect(name) for name in ("n2", "n2", "n2", "n3", "n1")]
     for member in members:
@@ -75,8 +75,8 @@ def test_one_member_of_a_group_gets_the_message_and_each_is_as_likely(net: Clust
 
 
 @pytest.mark.req("PRO-DLV-002", "PRO-DLV-003")
-def test_a_group_whose_near_members_do_not_take_it_is_served_elsewhere(net: ClusterNet) -> None:
-    """A publisher without echo that is itself the only near member does not keep a message from the far ones."""
+def test_no_echo_queue_publisher_falls_back_to_remote_members(net: ClusterNet) -> None:
+    """If a no-echo publisher is the only local member of a queue group, a remote member gets the message."""
     publisher, far = net.connect("n1"), net.connect("n2")
     publisher.send(wire.connect(b'{"verbose":false,"echo":false}'))
     publisher.sub("work", "crew")
@@ -91,7 +91,7 @@ def test_a_group_whose_near_members_do_not_take_it_is_served_elsewhere(net: Clus
 
 @pytest.mark.req("PRO-DLV-008", "PRO-DLV-009")
 def test_requests_are_answered_across_servers(net: ClusterNet) -> None:
-    """A request finds its responder on another server; without one it is told at once that nobody responds."""
+    """A request reaches a responder on another server, or gets a no-responders status at once if there is none."""
     asker, responder = net.connect("n1"), net.connect("n3")
     assert not answers(asker, "help")
 
@@ -110,8 +110,8 @@ def test_requests_are_answered_across_servers(net: ClusterNet) -> None:
     assert not answers(asker, "help")
 
 
-def test_an_inbox_named_in_the_same_read_is_known_before_the_request(net: ClusterNet) -> None:
-    """Interest travels ahead of the message that needs it: SUB and PUB in one read get their answer from afar."""
+def test_inbox_interest_reaches_peers_before_the_request(net: ClusterNet) -> None:
+    """Interest is sent ahead of the message that needs it, so a SUB and a PUB in one read get their remote reply."""
     asker, responder = net.connect("n1"), net.connect("n2")
     responder.sub("echo")
     net.run(TRAVEL)
@@ -125,8 +125,8 @@ def test_an_inbox_named_in_the_same_read_is_known_before_the_request(net: Cluste
 
 
 @pytest.mark.req("PRO-DLV-004")
-def test_auto_unsubscribe_counts_messages_from_afar(net: ClusterNet) -> None:
-    """A subscription that ends after two messages ends after two, wherever they come from, and everybody learns it."""
+def test_auto_unsubscribe_counts_routed_messages(net: ClusterNet) -> None:
+    """A subscription limited to two messages ends after two from any server, and its interest is withdrawn."""
     publisher, subscriber = net.connect("n1"), net.connect("n2")
     sid = subscriber.sub("news")
     subscriber.unsub(sid, after=2)
@@ -140,8 +140,8 @@ def test_auto_unsubscribe_counts_messages_from_afar(net: ClusterNet) -> None:
     assert not answers(publisher, "news")
 
 
-def test_what_begins_and_ends_in_one_read_is_told_to_nobody(net: ClusterNet) -> None:
-    """A subscription that ends in the read in which it began leaves no trace on other servers."""
+def test_sub_and_unsub_in_one_read_send_no_interest_update(net: ClusterNet) -> None:
+    """A subscription that starts and ends within one read is never announced to other servers."""
     subscriber, publisher = net.connect("n2"), net.connect("n1")
     net.sent.clear()
     subscriber.send(wire.sub(b"blink", b"9") + wire.unsub(b"9"))
@@ -152,7 +152,7 @@ def test_what_begins_and_ends_in_one_read_is_told_to_nobody(net: ClusterNet) -> 
 
 
 def test_the_interest_of_a_closed_connection_ends_everywhere(net: ClusterNet) -> None:
-    """When a client goes, so does what it subscribed to, on all servers."""
+    """When a client disconnects, its interest is removed on all servers."""
     subscriber, publisher = net.connect("n2"), net.connect("n1")
     subscriber.sub("here")
     net.run(TRAVEL)
@@ -166,8 +166,8 @@ def test_the_interest_of_a_closed_connection_ends_everywhere(net: ClusterNet) ->
 # -- losses -------------------------------------------------------------------------------------------------------
 
 
-def test_a_lost_update_is_made_good_after_the_next_beacon(net: ClusterNet) -> None:
-    """Interest whose announcement was lost is known everywhere two beacons later."""
+def test_lost_interest_update_is_repaired_after_a_heartbeat(net: ClusterNet) -> None:
+    """If an interest update is lost, all servers know the interest within two heartbeats."""
     subscriber, publisher = net.connect("n2"), net.connect("n1")
     net.loses = lambda _source, _target, message: isinstance(message, InterestUpdate)
     subscriber.sub("lost")
@@ -181,8 +181,8 @@ def test_a_lost_update_is_made_good_after_the_next_beacon(net: ClusterNet) -> No
     assert subscriber.take() == [b"found"]
 
 
-def test_an_update_out_of_turn_asks_for_the_whole(net: ClusterNet) -> None:
-    """The first update after a lost one makes good what was lost, without waiting for a beacon."""
+def test_gap_in_updates_triggers_an_interest_snapshot(net: ClusterNet) -> None:
+    """The first update after a lost one repairs the gap, without waiting for a heartbeat."""
     subscriber, publisher = net.connect("n2"), net.connect("n1")
     net.loses = lambda _source, _target, message: isinstance(message, InterestUpdate)
     subscriber.sub("first")
@@ -200,8 +200,8 @@ def test_an_update_out_of_turn_asks_for_the_whole(net: ClusterNet) -> None:
     assert subscriber.take() == [b"first", b"second"]
 
 
-def test_lost_questions_and_answers_are_asked_and_given_again(net: ClusterNet) -> None:
-    """Interest becomes known however often the question or the answer gets lost before."""
+def test_lost_snapshot_requests_and_snapshots_are_retried(net: ClusterNet) -> None:
+    """Interest converges even if snapshot requests and snapshots are lost repeatedly."""
     subscriber, publisher = net.connect("n2"), net.connect("n1")
     lost: list[PeerMessage] = []
 
@@ -222,8 +222,8 @@ def test_lost_questions_and_answers_are_asked_and_given_again(net: ClusterNet) -
     assert subscriber.take() == [b"!"]
 
 
-def test_a_silent_server_is_given_up_and_taken_back(net: ClusterNet) -> None:
-    """Requests to a server that was cut off find no responders, and find it again after the heal."""
+def test_silent_servers_interest_expires_and_returns_after_healing(net: ClusterNet) -> None:
+    """Requests to a partitioned server get no responders, and reach it again after the partition heals."""
     subscriber, publisher = net.connect("n3"), net.connect("n1")
     subscriber.sub("remote")
     net.run(TRAVEL)
@@ -238,8 +238,8 @@ def test_a_silent_server_is_given_up_and_taken_back(net: ClusterNet) -> None:
     assert answers(publisher, "remote")
 
 
-def test_the_interest_of_a_former_life_is_forgotten(net: ClusterNet) -> None:
-    """What was subscribed to on a server that was killed and is back at once is not waited for."""
+def test_interest_from_before_a_restart_is_dropped(net: ClusterNet) -> None:
+    """The old subscriptions of a server that is killed and restarted at once no longer count as interest."""
     subscriber, publisher = net.connect("n2"), net.connect("n1")
     subscriber.sub("before")
     net.run(TRAVEL)
@@ -258,7 +258,7 @@ def test_the_interest_of_a_former_life_is_forgotten(net: ClusterNet) -> None:
 
 
 class Two:
-    """What the servers ``a`` and ``b`` think, with the messages between them in the test's hands."""
+    """The interest state of the servers ``a`` and ``b``, with the test delivering the messages between them."""
 
     def __init__(self) -> None:
         self.accounts = {name: Account(GLOBAL) for name in "ab"}
@@ -271,7 +271,7 @@ class Two:
         return ClusterInterest(ServerId(me), birth, [ServerId(other)], accounts, self.out[me], EPOCH)
 
     def take(self, who: str) -> list[PeerMessage]:
-        """Return, once, what a server has to say."""
+        """Return and clear the messages that a server has sent."""
         messages = [sent.message for sent in self.out[who]]
         self.out[who].clear()
         return messages
@@ -294,12 +294,12 @@ class Two:
         return self.take("a")[-1]
 
     def known(self) -> list[bytes]:
-        """Return what ``b`` knows of ``a``, sorted."""
+        """Return the sorted subjects that ``b`` has recorded as the interest of ``a``."""
         return sorted(each.subject for each in self.accounts["b"].subscriptions() if each.peer == "a")
 
 
-def test_old_and_repeated_news_change_nothing() -> None:
-    """Updates and snapshots that are older than what is known, or known already, are ignored."""
+def test_stale_and_duplicate_updates_are_ignored() -> None:
+    """Updates and snapshots that are outdated or already known are ignored."""
     two = Two()
     early = two.snapshot()
     two.hear(early)
@@ -313,8 +313,8 @@ def test_old_and_repeated_news_change_nothing() -> None:
     assert two.known() == []
 
 
-def test_news_in_the_wrong_order_end_in_the_truth() -> None:
-    """An update that overtook another asks for the whole, once, and the whole settles it."""
+def test_out_of_order_updates_converge_through_one_snapshot() -> None:
+    """Updates that overtake another cause one snapshot request, and the snapshot gives the correct state."""
     two = Two()
     two.hear(two.snapshot())
     two.accounts["a"].subscribe(Subscription(b"x", sink=lambda *_: True))
@@ -330,8 +330,8 @@ def test_news_in_the_wrong_order_end_in_the_truth() -> None:
     assert two.known() == [b"x", b"y", b"z"]
 
 
-def test_another_life_counts_whatever_its_number() -> None:
-    """The interest of a server's next life replaces that of the last one, also where its birth number is lower."""
+def test_restarted_server_replaces_its_interest_even_with_a_lower_id() -> None:
+    """A restarted server's interest replaces its old interest, even if its ``birth`` number is lower."""
     two = Two()
     two.accounts["a"].subscribe(Subscription(b"old", sink=lambda *_: True))
     two.hear(two.snapshot())
@@ -347,8 +347,8 @@ def test_another_life_counts_whatever_its_number() -> None:
 
 
 @pytest.mark.req("PRO-ACC-001")
-def test_accounts_come_and_go() -> None:
-    """What another server subscribed to in an account counts from the account's coming here until its end."""
+def test_remote_interest_follows_account_addition_and_removal() -> None:
+    """Another server's interest in an account applies from when the account is added here until it is removed."""
     two = Two()
     two.hear(two.snapshot())
     begin, end = Account("X"), Account("X")
@@ -363,15 +363,15 @@ def test_accounts_come_and_go() -> None:
     assert end.subscriptions() == []
 
 
-def test_strangers_are_not_listened_to() -> None:
-    """What a server that is not of the cluster says changes nothing and is not answered."""
+def test_interest_messages_from_non_members_are_ignored() -> None:
+    """Messages from a server outside the cluster have no effect and get no response."""
     two = Two()
 
     assert two.hear(InterestRequest(ServerId("c")), InterestHeartbeat(ServerId("c"), 1, 7)) == []
 
 
-def test_the_whole_does_not_hide_a_change_that_is_undone() -> None:
-    """What ends, and begins again after the other server has been told everything, is known there."""
+def test_resubscribe_right_after_a_snapshot_is_propagated() -> None:
+    """Interest that ends before a snapshot and starts again after it is known on the other server."""
     two = Two()
     again, account = Subscription(b"x"), two.accounts["a"]
     account.subscribe(again)

@@ -1,4 +1,4 @@
-"""A lame duck of a cluster: it stays connected for the sake of its clients, and others lead what it led."""
+"""A clustered server in lame duck mode stays connected for its clients, and hands over its leaderships."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from tests.support.cluster_net import cluster
 
 
 @pytest.mark.req("CLU-REC-005", "PRO-LIV-003")
-def test_others_lead_at_once() -> None:
-    """Whatever a lame duck led has another leader before a heartbeat is missed; it never leads again, and serves on."""
+def test_lame_duck_hands_over_leadership_at_once() -> None:
+    """A lame duck's groups get new leaders before a heartbeat is missed. It never leads again, but keeps serving."""
     net = cluster()
     client = net.connect("n1")
     client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3})

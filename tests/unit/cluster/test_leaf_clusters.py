@@ -114,7 +114,7 @@ def test_isolation_and_loop_detection_work_across_hub_servers() -> None:
 
 
 @pytest.mark.req("LEAF-CLU-001")
-def test_each_leaf_server_acts_only_for_itself() -> None:
+def test_leaf_server_keeps_hub_traffic_off_its_routes() -> None:
     """A leaf server advertises only its own interest, and neither messages nor interest of the hub use its routes."""
     net = quiet_cluster()
     hubs = [hub_of(net, name) for name in ("n1", "n2")]
@@ -145,7 +145,7 @@ def test_an_import_does_not_put_a_message_of_the_hub_on_a_route(subject: bytes) 
 
 
 @pytest.mark.req("LEAF-MSG-001", "PRO-ACC-002")
-def test_a_queue_group_in_an_importing_account_gets_only_the_copy_that_names_it() -> None:
+def test_importing_queue_group_gets_only_the_copy_that_names_it() -> None:
     """The hub names a queue group in one of its copies. The other copies are for plain subscriptions."""
     net = quiet_cluster(SHARING)
     hub, member = hub_of(net, "n1", "A"), net.connect("n1", "b")
@@ -218,7 +218,7 @@ def _request_info(client: Client) -> bytes | None:
         pytest.param(b'{"acc":"B","x":%b}' % (b"[" * 5_000 + b"]" * 5_000), b'{"acc":"A"}', id="deep"),
     ],
 )
-def test_a_remote_server_speaks_only_for_the_linked_account(claimed: bytes, delivered: bytes) -> None:
+def test_request_info_from_a_leaf_is_forced_to_the_linked_account(claimed: bytes, delivered: bytes) -> None:
     """A service sees the account of the connection as the requester's account, whatever the request says."""
     net = quiet_cluster(SHARING)
     service, block = net.connect("n1", "a"), headers.build(b"", [(b"Nats-Request-Info", claimed)])

@@ -133,7 +133,7 @@ def test_periodic_events_reach_a_subscriber_on_another_server(net: ClusterNet) -
 
 
 @pytest.mark.req("CLU-REC-004", "EVT-MON-007")
-def test_a_narrowed_health_check_still_checks_the_raft_groups(net: ClusterNet) -> None:
+def test_healthz_for_one_account_or_stream_still_checks_raft_groups(net: ClusterNet) -> None:
     """A check of one account or stream fails without a quorum, and so does a check of the metadata alone."""
     server = net.followers(STREAM)[0]
     narrowed = [{"account": "A"}, {"account": "A", "stream": "S"}, {"account": "A", "stream": "S", "consumer": "three"}]
@@ -172,7 +172,7 @@ def test_an_account_is_reported_for_the_whole_cluster(net: ClusterNet) -> None:
 
 @pytest.mark.req("CLU-CHG-010", "ERR-10040", "ERR-10075")
 @pytest.mark.parametrize("action", ["REMOVE", "EVACUATE"])
-def test_a_consumer_leaves_a_server(net: ClusterNet, action: str) -> None:
+def test_consumer_peer_removal_moves_it_and_keeps_its_position(net: ClusterNet, action: str) -> None:
     """A consumer with fewer replicas than its stream moves off any of its servers and keeps its position."""
     client = net.connect("n1", "a")
 

@@ -1,4 +1,4 @@
-"""How soon a new stream has a leader, though its servers hear of it one after the other."""
+"""A new stream elects a leader quickly, although its servers learn of it at different times."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.support.cluster_net import cluster
 
 
 def held_back(late: str, reported: list[PeerMessage], _source: str, target: str, message: PeerMessage) -> bool:
-    """Keep what a server would hear of the metadata."""
+    """Intercept the meta group's messages to the server ``late``, and collect them in ``reported``."""
     if target != late or not isinstance(message, GroupMessage) or message.group != META:
         return False
     reported.append(message)
@@ -24,10 +24,10 @@ def held_back(late: str, reported: list[PeerMessage], _source: str, target: str,
 
 
 @pytest.mark.req("CLU-PUB-004")
-def test_who_hears_late_of_a_new_stream_votes_all_the_same() -> None:
-    """A server that is asked for its vote before it knows of the stream gives it as soon as it does.
+def test_vote_request_before_the_assignment_is_answered_on_arrival() -> None:
+    """A server that gets a vote request before it knows of the stream votes as soon as it learns of the stream.
 
-    Found on real servers: one creation in four took seconds.
+    Without this, one creation in four took seconds on real servers.
     """
     net = cluster(rules=RaftRules(guard_empty_votes=True))
     client, late = net.connect(net.leader()), net.followers()[0]
@@ -50,8 +50,8 @@ def asked(source: str, term: int = 1) -> RequestVote:
     return RequestVote(ServerId(source), ServerId("c"), term, 0, 0, pre=True, transfer=False)
 
 
-def test_the_last_request_of_each_server_waits() -> None:
-    """Requests for votes are there once, the newest of each server; other messages are not kept."""
+def test_only_each_servers_latest_early_vote_request_is_kept() -> None:
+    """Each server's newest vote request is returned once, and other messages are not kept."""
     early_votes = EarlyVotes()
     early_votes.leave("g", asked("a"))
     early_votes.leave("g", asked("b"))
@@ -61,8 +61,8 @@ def test_the_last_request_of_each_server_waits() -> None:
     assert early_votes.take("g") == []
 
 
-def test_requests_for_groups_that_never_come_are_forgotten() -> None:
-    """No more than so many groups are kept; the oldest goes first."""
+def test_early_votes_of_the_oldest_group_are_evicted_at_the_limit() -> None:
+    """Requests are kept for at most ``GROUPS_MAX`` groups, and the oldest group is evicted first."""
     early_votes = EarlyVotes()
     for number in range(GROUPS_MAX + 1):
         early_votes.leave(f"g{number}", asked("a"))

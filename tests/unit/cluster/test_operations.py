@@ -1,4 +1,4 @@
-"""A cluster is operated while clients publish: what is asked for happens, and nothing acknowledged is lost."""
+"""Administrative operations on a cluster under load take effect and lose no acknowledged message."""
 
 from __future__ import annotations
 
@@ -37,18 +37,18 @@ def update(client: Client, **config: object) -> Any:  # noqa: ANN401 - JSON
 
 
 def hurry(client: Client, **config: object) -> bytes:
-    """Ask for an update, and do not wait for it."""
+    """Send an update request without waiting for the response."""
     return client.ask("$JS.API.STREAM.UPDATE.S", json.dumps({"name": "S", "subjects": ["s.>"], **config}).encode())
 
 
 def members(client: Client) -> list[str]:
-    """Return who keeps the stream, as its info shows it."""
+    """Return the servers that the stream's info lists as its replicas."""
     group = client.api("STREAM.INFO.S")["cluster"]
     return sorted([group["leader"], *(each["name"] for each in group.get("replicas", []))])
 
 
 def settle(net: ClusterNet, client: Client, count: int, acked: int) -> int:
-    """Publish until the stream is kept by ``count`` servers; return how much is acknowledged now."""
+    """Publish until the stream has settled on ``count`` replicas, and return the new total of acknowledgements."""
     for _ in range(60):
         answer = client.store("s.a", b"x", timeout=2 * SECOND)
         if answer is not None and "seq" in answer:
@@ -63,8 +63,8 @@ def settle(net: ClusterNet, client: Client, count: int, acked: int) -> int:
 
 @pytest.mark.req("CLU-CHG-001", "CLU-REC-001")
 @pytest.mark.parametrize("pace", [1, 7, 40])
-def test_what_is_called_current_can_do_without_the_leader(net: ClusterNet, client: Client, pace: int) -> None:
-    """A new replica is current once it votes: from then on the first server of the stream may be lost."""
+def test_replicas_reported_as_current_survive_losing_the_leader(net: ClusterNet, client: Client, pace: int) -> None:
+    """A new replica is reported as current once it is a voter, after which the stream's first server may be lost."""
     create(client, num_replicas=1)
     assert client.store("s.a", b"x")["seq"] == 1
     update(client, num_replicas=3)
@@ -95,8 +95,8 @@ def test_a_stream_is_scaled_up_and_down_under_load(net: ClusterNet, client: Clie
 
 
 @pytest.mark.req("CLU-CHG-001")
-def test_updates_in_a_row_leave_as_many_replicas_as_they_say(net: ClusterNet, client: Client) -> None:
-    """An update that takes back one which is not carried out yet counts, as each that follows another."""
+def test_back_to_back_scale_updates_end_with_the_last_replica_count(net: ClusterNet, client: Client) -> None:
+    """An update that reverts one that is still in progress takes effect, like any later update."""
     create(client, num_replicas=3)
     asked = [hurry(client, num_replicas=replicas) for replicas in (1, 3)]
     net.run(2 * SECOND)
@@ -110,7 +110,7 @@ def test_updates_in_a_row_leave_as_many_replicas_as_they_say(net: ClusterNet, cl
 
 @pytest.mark.req("CLU-CHG-003", "CLU-CHG-004", "CLU-PLC-001", "CLU-PLC-002")
 def test_a_stream_moves_between_tags(net: ClusterNet, client: Client) -> None:
-    """Another placement moves the stream and what it holds; it cannot be scaled in the same breath."""
+    """A new placement moves the stream with its messages. The same update cannot also scale it."""
     create(client, num_replicas=2, placement={"tags": ["a"]})
     assert set(members(client)) <= {"n1", "n2", "n3"}
     refused = update(client, num_replicas=1, placement={"tags": ["b"]})
@@ -131,8 +131,8 @@ def test_a_stream_moves_between_tags(net: ClusterNet, client: Client) -> None:
 
 
 @pytest.mark.req("CLU-CHG-006", "CLU-PUB-004")
-def test_leaders_step_down(net: ClusterNet, client: Client) -> None:
-    """A leader hands over to whom is preferred, and says why where nobody can take over."""
+def test_stepdown_transfers_to_the_preferred_server_or_gives_a_reason(net: ClusterNet, client: Client) -> None:
+    """A leader hands over to the preferred server, or returns the reason why no server can take over."""
     create(client, num_replicas=3)
     leader = net.leader(STREAM)
     other = net.followers(STREAM)[0]
@@ -151,8 +151,8 @@ def test_leaders_step_down(net: ClusterNet, client: Client) -> None:
 
 
 @pytest.mark.req("CLU-CHG-005", "CLU-CHG-007")
-def test_a_peer_is_replaced(net: ClusterNet, client: Client) -> None:
-    """A server that shall keep the stream no more, its leader too, is replaced by one that did not."""
+def test_peer_remove_replaces_a_follower_or_the_leader(net: ClusterNet, client: Client) -> None:
+    """A server that is removed from a stream, even its leader, is replaced by a server that had no replica."""
     create(client, num_replicas=3)
     acked = 0
     for gone in (net.followers(STREAM)[0], net.leader(STREAM)):
@@ -175,8 +175,8 @@ SECURITY: Final = SecurityConfig(
 
 
 @pytest.mark.req("CLU-MET-006", "CLU-MET-007", "CLU-MET-009")
-def test_a_dead_server_is_removed_and_taken_in_again() -> None:
-    """Its streams find other servers; after five minutes it may come back, and has all that there is."""
+def test_removed_dead_server_can_rejoin_after_five_minutes() -> None:
+    """A removed server's streams move to other servers. After five minutes it may rejoin and catch up."""
     net = cluster(size=4, security=SECURITY)
     client, admin = net.connect("n1", "a"), net.connect("n1", "s")
     create(client, num_replicas=3)
@@ -203,7 +203,7 @@ def test_a_dead_server_is_removed_and_taken_in_again() -> None:
 
 @pytest.mark.req("EVT-ADV-012", "EVT-ADV-018", "EVT-GEN-004")
 def test_a_new_leader_is_announced(net: ClusterNet, client: Client) -> None:
-    """An advisory names the stream, its new leader and all replicas; one without replicas has none."""
+    """The advisory names the stream, its new leader and all replicas. An unreplicated stream has no advisory."""
     client.sub("$JS.EVENT.ADVISORY.STREAM.LEADER_ELECTED.>")
     net.run(SECOND)
     create(client, num_replicas=3)
@@ -220,8 +220,8 @@ def test_a_new_leader_is_announced(net: ClusterNet, client: Client) -> None:
 
 
 @pytest.mark.req("CLU-MET-008")
-def test_an_account_is_purged() -> None:
-    """The system account removes all streams of another one from every server; nobody else can."""
+def test_only_the_system_account_can_purge_an_account() -> None:
+    """The system account can delete all streams of another account on every server. No other account can."""
     net = cluster(security=SECURITY)
     client, admin = net.connect("n1", "a"), net.connect("n2", "s")
     create(client, num_replicas=3)
@@ -244,8 +244,8 @@ def _tenants() -> ClusterNet:
 
 
 @pytest.mark.req("CLU-CHG-009", "ERR-10035", "ERR-10040", "ERR-10044", "ERR-10124", "EVT-REQ-007")
-def test_an_operator_moves_a_stream(tenants: ClusterNet) -> None:
-    """Who operates a cluster, or owns the stream, takes it from one server to another, and back; nobody else can."""
+def test_system_account_or_owner_can_move_a_stream_and_cancel(tenants: ClusterNet) -> None:
+    """Only the system account and the stream's owner can move a stream to another server or cancel the move."""
     client, unknown, admin = tenants.connect("n1", "A"), tenants.connect("n1", "B"), tenants.connect("n2", "s")
     create(client, num_replicas=3, placement={"tags": ["a"]})
     update(client, num_replicas=3)
@@ -279,8 +279,8 @@ def test_an_operator_moves_a_stream(tenants: ClusterNet) -> None:
 
 
 @pytest.mark.req("CLU-CHG-007")
-def test_a_server_is_evacuated(tenants: ClusterNet) -> None:
-    """What a server keeps goes to others, whatever account it is of; what only that server may keep stays."""
+def test_evacuation_moves_replicas_except_those_pinned_by_tags(tenants: ClusterNet) -> None:
+    """A server's replicas of all accounts move to other servers, except those that no other server may host."""
     client, other, admin = tenants.connect("n1", "A"), tenants.connect("n1", "B"), tenants.connect("n2", "s")
     create(client, num_replicas=3)
     create(other, num_replicas=5)
@@ -299,8 +299,8 @@ def test_a_server_is_evacuated(tenants: ClusterNet) -> None:
 
 
 @pytest.mark.req("STR-INF-014")
-def test_a_stream_names_its_mirrors(client: Client) -> None:
-    """INFO of a stream says where else in the cluster its messages are; that of a mirror, or of others, does not."""
+def test_stream_info_lists_mirrors_as_alternates(client: Client) -> None:
+    """A stream's info lists its mirrors in the cluster as alternates. A mirror or an unmirrored stream has none."""
     create(client)
     assert "alternates" not in client.api("STREAM.INFO.S")
     client.api("STREAM.CREATE.M", {"name": "M", "mirror": {"name": "S"}})
@@ -314,7 +314,7 @@ def test_a_stream_names_its_mirrors(client: Client) -> None:
 
 @pytest.mark.req("CLU-CHG-001")
 def test_a_leader_that_missed_an_update_does_not_undo_it() -> None:
-    """Who leads the stream without having heard of its third replica dismisses nobody."""
+    """A stream leader whose metadata does not yet include the third replica removes no member."""
     net = cluster()
     client = net.connect("n2")
     create(client, num_replicas=3)
@@ -341,7 +341,7 @@ def test_a_leader_that_missed_an_update_does_not_undo_it() -> None:
 
 @pytest.mark.req("CLU-CHG-002", "CLU-PUB-002")
 def test_a_stream_shrinks_while_a_server_is_down(net: ClusterNet, client: Client) -> None:
-    """Of three servers that keep a stream the dead one leaves first: the other two can agree on the rest."""
+    """The dead server is removed first, so that the other two have a quorum for the remaining change."""
     create(client, num_replicas=3, placement={"tags": ["a"]})
     net.crown("n1")
     net.crown("n1", STREAM)
@@ -354,8 +354,8 @@ def test_a_stream_shrinks_while_a_server_is_down(net: ClusterNet, client: Client
 
 
 @pytest.mark.req("CLU-CHG-005")
-def test_a_leader_that_is_to_go_finds_who_can_take_over(net: ClusterNet, client: Client) -> None:
-    """A member that has lost its vote, and may not lead, keeps no other from it."""
+def test_removed_leader_hands_over_despite_a_fenced_follower(net: ClusterNet, client: Client) -> None:
+    """A member that has lost its vote and cannot lead does not stop another member from taking over."""
     create(client, num_replicas=3, placement={"tags": ["!only-n1"]})
     sick, _, leader = members(client)
     hard_state = f"{net.groups(STREAM)[sick].name}/ballot."
@@ -369,8 +369,8 @@ def test_a_leader_that_is_to_go_finds_who_can_take_over(net: ClusterNet, client:
 
 
 @pytest.mark.req("CLU-CHG-004")
-def test_a_cancelled_move_takes_back_nothing_else(client: Client) -> None:
-    """What an update changes while a stream moves stays when the move is called off."""
+def test_cancelling_a_move_keeps_other_config_changes(client: Client) -> None:
+    """Changes that an update makes during a move remain when the move is cancelled."""
     create(client, placement={"tags": ["a"]})
     update(client, placement={"tags": ["b"]})
     update(client, placement={"tags": ["b"]}, max_msgs=7)
@@ -379,8 +379,8 @@ def test_a_cancelled_move_takes_back_nothing_else(client: Client) -> None:
 
 
 @pytest.mark.req("CLU-CHG-009", "STR-UPD-002")
-def test_a_move_takes_no_update_back(net: ClusterNet) -> None:
-    """An update holds although a move was decided before it was applied."""
+def test_move_does_not_revert_a_concurrent_update(net: ClusterNet) -> None:
+    """An update takes effect even if a move was decided before the update was applied."""
     client = net.connect(net.leader())
     create(client)
     hurry(client, max_msgs=7)
@@ -390,8 +390,8 @@ def test_a_move_takes_no_update_back(net: ClusterNet) -> None:
 
 
 @pytest.mark.req("STR-UPD-003")
-def test_an_update_is_judged_by_those_before_it(net: ClusterNet) -> None:
-    """What cannot be undone cannot be undone in the same breath either."""
+def test_update_is_validated_against_earlier_pending_updates(net: ClusterNet) -> None:
+    """An irreversible change cannot be reverted by an update that is sent before the change is applied."""
     client = net.connect(net.leader())
     create(client)
     hurry(client, deny_delete=True)
@@ -404,8 +404,8 @@ def test_an_update_is_judged_by_those_before_it(net: ClusterNet) -> None:
 
 
 @pytest.mark.req("CLU-MET-002", "STR-UPD-002")
-def test_updates_in_a_row_are_written_once() -> None:
-    """Of updates that come in one breath each takes one entry of the metadata, however many there are."""
+def test_each_pipelined_update_takes_one_metadata_entry() -> None:
+    """Each of many updates that are sent together takes exactly one entry in the metadata log."""
     net = cluster()
     client = net.connect(net.leader())
     create(client)
@@ -418,8 +418,8 @@ def test_updates_in_a_row_are_written_once() -> None:
 
 
 @pytest.mark.req("CLU-MET-002", "CLU-CHG-004")
-def test_a_server_without_the_account_knows_the_same_of_its_streams() -> None:
-    """Where an account has no JetStream, updates are refused as everywhere else."""
+def test_metadata_is_the_same_where_the_account_lacks_jetstream() -> None:
+    """A server on which the account has no JetStream rejects the same updates as the other servers."""
     net = cluster(security=SECURITY)
     client, other = net.connect(net.leader(), "a"), net.followers()[0]
     create(client, num_replicas=3)
@@ -434,8 +434,8 @@ def test_a_server_without_the_account_knows_the_same_of_its_streams() -> None:
 
 
 @pytest.mark.req("CLU-MET-007", "CLU-MET-009")
-def test_a_stream_that_shrank_grows_again() -> None:
-    """A server that comes back after its removal keeps the streams that had to do without it."""
+def test_stream_regains_its_replica_when_a_removed_server_returns() -> None:
+    """A server that returns after its removal gets replicas of the streams that were left short."""
     net = cluster(security=SECURITY)
     client, admin, gone = net.connect(net.leader(), "a"), net.connect(net.leader(), "s"), net.followers()[0]
     create(client, num_replicas=3)
@@ -450,7 +450,7 @@ def test_a_stream_that_shrank_grows_again() -> None:
 
 @pytest.mark.req("CLU-PUB-004")
 def test_a_new_stream_has_a_leader_while_a_server_is_down() -> None:
-    """Two of three servers that have never had the stream are enough, for they have lost nothing of it."""
+    """Two of three servers are enough for a new stream, because they cannot have lost any of its data."""
     net = cluster(rules=RaftRules(guard_empty_votes=True))
     client, dead = net.connect(net.leader()), net.followers()[0]
     net.kill(dead)
@@ -459,8 +459,8 @@ def test_a_new_stream_has_a_leader_while_a_server_is_down() -> None:
 
 
 @pytest.mark.req("CLU-MET-007")
-def test_nobody_is_told_of_a_removal_that_may_be_undone() -> None:
-    """A leader that is cut off cannot remove a server, and does not say so."""
+def test_isolated_leader_does_not_confirm_a_server_removal() -> None:
+    """A partitioned leader cannot remove a server, and does not report success."""
     net = cluster(size=5, security=SECURITY)
     net.crown("n1")
     admin = net.connect("n1", "s")
@@ -474,8 +474,8 @@ def test_nobody_is_told_of_a_removal_that_may_be_undone() -> None:
 
 @pytest.mark.req("CLU-MET-009")
 @pytest.mark.parametrize("later", [0, SECOND])
-def test_a_stream_grows_again_although_nobody_saw_the_server_come(later: Nanos) -> None:
-    """The leader of the metadata is lost as soon as it has taken a server in that a stream lacks."""
+def test_stream_regains_its_replica_despite_a_meta_leader_restart(later: Nanos) -> None:
+    """The meta leader restarts just after it has admitted a server that a stream needs for a replica."""
     net = cluster(security=SECURITY)
     client, gone = net.connect(net.leader(), "a"), net.followers()[0]
     create(client, num_replicas=3)
@@ -493,7 +493,7 @@ def test_a_stream_grows_again_although_nobody_saw_the_server_come(later: Nanos) 
 
 @pytest.mark.req("CLU-PUB-004")
 def test_a_new_stream_has_a_leader_right_after_a_restart() -> None:
-    """Who has just started, and has the metadata, knows what is new."""
+    """A server that has just restarted and has the metadata can tell that a stream is new."""
     net = cluster(size=5, rules=RaftRules(guard_empty_votes=True))
     net.crown("n1")
     net.kill("n4")

@@ -1,4 +1,4 @@
-"""Which servers are chosen for a stream, and what is said where there are too few."""
+"""How servers are chosen for a stream, and the error if there are too few."""
 
 from __future__ import annotations
 
@@ -34,8 +34,8 @@ def reason(config: StreamConfig, candidates: list[Candidate], spread: Spread = A
 
 
 @pytest.mark.req("CLU-PLC-001", "CLU-PLC-003")
-def test_the_least_laden_that_fit_are_chosen() -> None:
-    """Tags count in any case, an exclamation mark excludes, and who has the stream already goes first."""
+def test_least_loaded_servers_with_matching_tags_are_chosen() -> None:
+    """Tags are case-insensitive, an exclamation mark excludes a tag, and servers with a replica come first."""
     servers = [server("a", "X", kept=2), server("b", "x", kept=1), server("c", "x", "y"), server("d")]
     tagged = StreamConfig(num_replicas=2, placement=Placement(tags=["x"]))
     assert choose(tagged, servers, [], ANYHOW) == ["c", "b"]
@@ -44,16 +44,16 @@ def test_the_least_laden_that_fit_are_chosen() -> None:
 
 
 @pytest.mark.req("CLU-CHG-002", "CLU-PLC-003")
-def test_who_is_away_goes_first_where_a_stream_shrinks() -> None:
-    """A stream that shall have fewer replicas stays with servers that are there; one that shall not, stays as it is."""
+def test_scale_down_drops_offline_servers_first() -> None:
+    """A stream that scales down stays on online servers. A stream that does not scale keeps its servers."""
     servers = [server("a", online=False), server("b"), server("c"), server("d")]
     assert choose(StreamConfig(num_replicas=1), servers, ["a", "b", "c"], ANYHOW) == ["b"]
     assert choose(StreamConfig(num_replicas=3), servers, ["a", "b", "c"], ANYHOW) == ["a", "b", "c"]
 
 
 @pytest.mark.req("CLU-PLC-002")
-def test_a_refusal_names_its_reasons() -> None:
-    """Why servers were passed over is told in nats-server's order and words."""
+def test_placement_error_lists_why_servers_were_skipped() -> None:
+    """The reasons for skipping servers use nats-server's order and wording."""
     servers = [server("a", "x"), server("b", room=5), server("c", online=False)]
     assert reason(StreamConfig(num_replicas=5), servers) == ""
     assert reason(StreamConfig(placement=Placement(cluster="D")), servers[:2]) == ""
@@ -65,8 +65,8 @@ def test_a_refusal_names_its_reasons() -> None:
 
 
 @pytest.mark.req("CLU-PLC-003")
-def test_the_emptiest_servers_go_first_and_then_those_with_the_fewest_streams() -> None:
-    """Room counts before streams, but not a little of it; replicated streams count for replicated ones."""
+def test_servers_are_ranked_by_free_space_then_by_stream_count() -> None:
+    """Free space ranks first unless it barely differs. A replicated stream then counts only replicated streams."""
     servers = [server("a", room=999), server("b", room=1000, kept=1), server("c", room=500), server("d", room=1000)]
     assert choose(StreamConfig(), servers, [], ANYHOW) == ["a"]
     assert choose(StreamConfig(num_replicas=4), servers, [], ANYHOW) == ["a", "d", "b", "c"]
@@ -76,8 +76,8 @@ def test_the_emptiest_servers_go_first_and_then_those_with_the_fewest_streams() 
 
 
 @pytest.mark.req("CLU-PLC-001", "CLU-PLC-002")
-def test_a_unique_tag_spreads_a_stream() -> None:
-    """No two servers of a stream have the same tag of that kind, and none is without, as nats-server has it."""
+def test_unique_tag_places_replicas_in_distinct_zones() -> None:
+    """As in nats-server, each of a stream's servers must have the unique tag, and with a different value."""
     spread = Spread("az:")
     servers = [server("a", "az:1", "ssd"), server("b", "AZ:1"), server("c", "az:2", "az:1"), server("d", "ssd")]
     assert choose(StreamConfig(num_replicas=2), servers, [], spread) == ["a", "c"]
@@ -92,16 +92,16 @@ def test_a_unique_tag_spreads_a_stream() -> None:
 
 
 @pytest.mark.req("CLU-PLC-001", "CLU-PLC-002")
-def test_who_comes_for_a_server_that_fits_no_more_is_of_a_zone_of_its_own() -> None:
-    """Only who has the stream already may share a zone, not who takes the place of one that had it."""
+def test_replacement_server_must_be_in_a_distinct_zone() -> None:
+    """Only servers that already have the stream may share a zone. A replacement for one of them may not."""
     servers = [server("a", "az:1", "ssd"), server("b", "az:2"), server("c", "az:1", "ssd"), server("d", "az:2", "ssd")]
     tagged = StreamConfig(num_replicas=2, placement=Placement(tags=["ssd"]))
     assert choose(tagged, servers, ["a", "b"], Spread("az:")) == ["a", "d"]
 
 
 @pytest.mark.req("CLU-PLC-001", "CLU-PLC-002")
-def test_servers_may_be_reserved_or_have_enough() -> None:
-    """The tag ``!jetstream`` keeps new streams away, and ``max_ha_assets`` those that have replicas."""
+def test_exclude_tag_and_max_ha_assets_keep_new_streams_off_a_server() -> None:
+    """The tag ``!jetstream`` excludes all new streams, and ``max_ha_assets`` excludes replicated ones."""
     servers = [server("a", "!jetstream"), server("b", replicated=2, kept=3), server("c", replicated=1, kept=1)]
     spread = Spread(replicated_max=2)
     assert reason(StreamConfig(num_replicas=3), servers) == ", exclude tag set"

@@ -1,4 +1,4 @@
-"""What a publish to a replicated stream is answered: the same as on one server (docs/divergences.md)."""
+"""A replicated stream answers a publish as a stream on a standalone server does (docs/divergences.md)."""
 
 from __future__ import annotations
 
@@ -21,12 +21,12 @@ class Publisher:
         assert "error" not in answer
 
     def ask(self, subject: str, **named: str) -> bytes:
-        """Publish with headers, and return where the answer will be."""
+        """Publish with headers, and return the reply inbox."""
         pairs = [(name.replace("_", "-").encode(), value.encode()) for name, value in named.items()]
         return self.client.ask(subject, b"x", headers.build(b"", pairs) if pairs else b"")
 
     def answers(self, *inboxes: bytes) -> list[int | str]:
-        """Return, a second later, the sequence of each publish, or the code and text of its refusal."""
+        """Wait a second, and return the sequence of each publish or the code and text of its error."""
         self.net.run(SECOND)
         found: list[int | str] = []
         for inbox in inboxes:
@@ -38,13 +38,13 @@ class Publisher:
         return found
 
     def store(self, subject: str, **named: str) -> int | str:
-        """Publish and return what became of it."""
+        """Publish, and return the sequence or the error."""
         return self.answers(self.ask(subject, **named))[0]
 
 
 @pytest.mark.req("STR-EXP-007", "STR-EXP-006")
-def test_a_wrong_last_id_is_refused_and_the_stream_goes_on() -> None:
-    """The answer is that of one server, and the next publish is stored."""
+def test_wrong_last_msg_id_is_rejected_and_the_next_publish_succeeds() -> None:
+    """The error is the same as on a standalone server, and the next publish is stored."""
     publisher = Publisher()
     assert publisher.store("s.a", Nats_Msg_Id="one") == 1
     assert publisher.store("s.a", Nats_Expected_Last_Msg_Id="two") == "10070 wrong last msg ID: one"
@@ -53,8 +53,8 @@ def test_a_wrong_last_id_is_refused_and_the_stream_goes_on() -> None:
 
 
 @pytest.mark.req("STR-EXP-008")
-def test_of_two_publishes_on_their_way_the_second_is_told_the_sequence() -> None:
-    """What counts is the state in which a publish is applied, not what is still in flight."""
+def test_second_concurrent_conditional_publish_gets_wrong_last_sequence() -> None:
+    """A condition is checked against the state in which the publish is applied, not against what is in flight."""
     publisher = Publisher()
     header = "Nats_Expected_Last_Subject_Sequence"
     both = [publisher.ask("s.a", **{header: "0"}), publisher.ask("s.a", **{header: "0"})]
@@ -62,8 +62,8 @@ def test_of_two_publishes_on_their_way_the_second_is_told_the_sequence() -> None
 
 
 @pytest.mark.req("CLU-PUB-007", "STR-PUB-008", "STR-PUB-007")
-def test_the_rules_are_asked_in_one_order() -> None:
-    """A replicated stream asks what a stream of one server asks, and in its order."""
+def test_publish_checks_run_in_the_standalone_order() -> None:
+    """A replicated stream makes the same checks as a standalone stream, in the same order."""
     publisher = Publisher()
     assert publisher.store("s.a", Nats_Msg_Id="one") == 1
     broken = {"Nats_Msg_Id": "one", "Nats_Expected_Last_Sequence": "7", "Nats_TTL": "5", "Nats_Expected_Stream": "T"}
@@ -75,8 +75,8 @@ def test_the_rules_are_asked_in_one_order() -> None:
 
 
 @pytest.mark.req("CLU-PUB-008")
-def test_what_is_refused_takes_no_sequence() -> None:
-    """A refused publish is agreed on by the group like any other, and the next one is stored behind the last."""
+def test_rejected_publish_takes_a_log_entry_but_no_sequence() -> None:
+    """A rejected publish is committed like any other, and the next message gets the next sequence."""
     publisher = Publisher()
     assert publisher.store("s.a") == 1
     groups = publisher.net.groups("/S-").values()

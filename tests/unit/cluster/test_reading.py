@@ -1,4 +1,4 @@
-"""Reading through any server of a cluster: one answer, whoever is asked."""
+"""Reads through any server of a cluster get exactly one response."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.support.cluster_net import cluster
 
 @pytest.mark.req("STR-MGET-007", "STR-DIR-013")
 def test_each_read_is_answered_once() -> None:
-    """Through every server a stored message is read, from the leader and directly, and nobody is told of it."""
+    """Message get and direct get work through every server, and cause no API audit advisory."""
     net = cluster()
     clients = [net.connect(name) for name in net.names]
     config = {"name": "S", "subjects": ["s.>"], "num_replicas": 3, "allow_direct": True, "allow_atomic": True}
@@ -35,8 +35,8 @@ def test_each_read_is_answered_once() -> None:
 
 
 @pytest.mark.req("STR-DIR-013")
-def test_a_batch_is_read_whole_or_not_at_all() -> None:
-    """While an atomic batch is on its way no server shows a part of it."""
+def test_direct_get_never_sees_a_partial_atomic_batch() -> None:
+    """While an atomic batch is being replicated, no server returns only a part of it."""
     net = cluster()
     clients = [net.connect(name) for name in net.names]
     config = {"name": "S", "subjects": ["s.>"], "num_replicas": 3, "allow_direct": True, "allow_atomic": True}

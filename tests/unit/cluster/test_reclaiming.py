@@ -12,7 +12,7 @@ from tests.support.cluster_net import cluster
 pytestmark = pytest.mark.long  # The test patches the core, which a compiled core does not allow.
 
 
-def test_reclaiming_ends_if_a_snapshot_alone_fills_the_segment_for_moved_messages(
+def test_reclaiming_terminates_if_every_snapshot_exceeds_the_limit(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Every snapshot exceeds this limit. The replica must still empty one sparse segment after each."""

@@ -40,14 +40,14 @@ def started(*, damage: str = "", alone: bool = False) -> Group:
 
 
 def sync(group: Group) -> None:
-    """Make durable what the group has written."""
+    """Complete the sync of what the group has written."""
     _, ticket = group.ready()
     if ticket:
         group.raft.synced(ticket, SECOND)
 
 
 def fill_the_log(group: Group) -> None:
-    """Let the leader of a later term commit an entry behind those that the server has."""
+    """Have the leader of a later term commit an entry after those that the server has."""
     entries = [Entry(2, 9, EntryKind.NORMAL, b"two")]
     group.raft.step(AppendEntries(OTHER, ME, 9, 1, 1, 2, entries), SECOND)
     sync(group)
@@ -62,12 +62,12 @@ def extend_the_log(group: Group) -> None:
 
 
 def go_on_alone(group: Group) -> None:
-    """Give up what is lost."""
+    """Continue as the sole member, giving up the lost data."""
     group.raft.recover_as_sole_member(b"", SECOND)
 
 
 def bring_the_state(group: Group) -> None:
-    """Let the leader send the whole state, and the state machine restore it."""
+    """Have the leader send a snapshot, and the state machine restore it."""
     group.raft.step(InstallSnapshot(OTHER, ME, 9, Snapshot(5, 9, Members((ME, OTHER)), b"state")), SECOND)
     sync(group)
     assert group.take_snapshot() == b"state"
@@ -86,8 +86,8 @@ HAPPENINGS: Final[dict[str, Callable[[Group], object]]] = {
 
 @pytest.mark.req("CLU-REC-001", "CLU-REC-006")
 @pytest.mark.parametrize(("before", "happening", "after"), ROWS)
-def test_health_changes_as_documented(before: str, happening: str, after: str) -> None:
-    """Each row of the table is what a group does."""
+def test_health_transitions_match_the_documented_table(before: str, happening: str, after: str) -> None:
+    """A group makes the transition in each row of the table."""
     state = ReplicaHealth[before.upper()]
     group = started(damage="a hole" if before == "fenced" else "", alone="continues" in happening)
     if state in (ReplicaHealth.INCOMPLETE, ReplicaHealth.BROKEN):
@@ -102,14 +102,14 @@ def test_health_changes_as_documented(before: str, happening: str, after: str) -
     assert group.health is ReplicaHealth[after.upper()]
 
 
-def test_each_state_can_be_left() -> None:
-    """The table leads into every state, and out of it."""
+def test_documented_table_enters_and_leaves_every_health_state() -> None:
+    """The table has a transition into and out of every state."""
     names = {state.name.lower() for state in ReplicaHealth}
     assert {before for before, _, _ in ROWS} == {after for _, _, after in ROWS} == names
 
 
-def test_a_replica_that_is_broken_stays_so_when_it_loses_a_message() -> None:
-    """Less damage does not hide more, and only the first is news."""
+def test_broken_replica_stays_broken_when_it_loses_a_message() -> None:
+    """Lesser damage does not replace greater damage, and only the first loss is reported as a change."""
     group = started()
     assert group.lose(ReplicaHealth.BROKEN)
     assert not group.lose(ReplicaHealth.INCOMPLETE)

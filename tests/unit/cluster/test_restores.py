@@ -1,4 +1,4 @@
-"""Streams that are restored into a cluster: by whichever server, whole or not at all, whoever fails meanwhile."""
+"""Restoring a stream into a cluster works through any server, and is atomic even if servers fail."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def client(net: ClusterNet) -> Client:
 
 
 def invite(client: Client, name: str = "T", **config: object) -> str:
-    """Ask for a restore and return where the backup is wanted."""
+    """Request a restore, and return the subject to which the backup must be sent."""
     wanted = {"name": name, "subjects": [f"{name}.>"], "num_replicas": 3, **config}
     target: str = client.api(f"STREAM.RESTORE.{name}", {"config": wanted, "state": {}})["deliver_subject"]
     assert target.startswith(f"$JS.SNAPSHOT.RESTORE.{name}.")
@@ -45,13 +45,13 @@ def feed(client: Client, target: str, backup: bytes) -> None:
 
 
 def upload(client: Client, target: str, backup: bytes) -> Any:  # noqa: ANN401 - JSON
-    """Send a whole backup and return the answer to its end."""
+    """Send a whole backup, and return the final response."""
     feed(client, target, backup)
     return client.store(target)
 
 
 def large_backup(net: ClusterNet, client: Client) -> bytes:
-    """Return the backup of a stream that takes several entries of a log."""
+    """Return a stream backup that needs several log entries."""
     client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s.>"]})
     for number in range(48):
         client.store("s.a", b"%d" % number * (32 * KIB))
@@ -67,17 +67,17 @@ def large_backup(net: ClusterNet, client: Client) -> bytes:
 
 
 def files(net: ClusterNet, name: str = STREAM) -> list[str]:
-    """Return what lies on any disk for the groups whose names hold ``name``, but for the note that they were left."""
+    """Return the files on all disks of the groups whose names contain ``name``, except departure records."""
     names = [each for disk in net.disks.values() for each in disk.list("") if name in each]
     return [each for each in names if not each.startswith("left.d/")]
 
 
 @pytest.mark.req("STR-RST-003")
 @pytest.mark.parametrize(("first", "then", "last"), [(1, 3, 3), (3, 3, 1)])
-def test_a_consumer_comes_along_whatever_replicas_it_had(
+def test_consumer_is_restored_regardless_of_its_replica_count(
     net: ClusterNet, client: Client, first: int, then: int, last: int
 ) -> None:
-    """Interest streams are scaled without their consumers; that keeps no backup from being restored."""
+    """Scaling an interest stream does not scale its consumers, and such a backup can still be restored."""
     config = {"name": "S", "subjects": ["s"], "retention": "interest", "num_replicas": first}
     client.api("STREAM.CREATE.S", config)
     consumer = {"durable_name": "C", "ack_policy": "explicit", "num_replicas": first}
@@ -109,7 +109,7 @@ def test_a_restore_with_a_lower_limit_per_subject_trims_every_replica(net: Clust
 @pytest.mark.req("STR-RST-004", "STR-RST-003")
 @pytest.mark.parametrize("replicas", [1, 3])
 def test_a_backup_is_restored_from_any_server(net: ClusterNet, client: Client, replicas: int) -> None:
-    """Whichever server is asked, the stream is whole, the same on all its servers, and survives their restart."""
+    """Through any server, the restored stream is complete, identical on its replicas and survives their restart."""
     backup = large_backup(net, client)
     before = client.api("STREAM.INFO.S")["state"]
     for server in net.names:
@@ -148,8 +148,8 @@ def test_a_restored_consumer_is_announced_as_created(net: ClusterNet, client: Cl
 
 
 @pytest.mark.req("STR-RST-004", "ERR-10130")
-def test_a_stream_that_is_restored_has_its_name_and_nothing_else(net: ClusterNet, client: Client) -> None:
-    """Nobody else gets its name or its subjects, and nobody finds it; a change of it comes into force at its birth."""
+def test_stream_being_restored_only_reserves_its_name_and_subjects(net: ClusterNet, client: Client) -> None:
+    """Its name and subjects are reserved, but it is not found. An update takes effect when the restore completes."""
     target = invite(client)
     other = net.connect("n2")
     for endpoint in ("STREAM.INFO.T", "STREAM.PURGE.T", "CONSUMER.NAMES.T", "STREAM.LEADER.STEPDOWN.T"):
@@ -171,8 +171,8 @@ def test_a_stream_that_is_restored_has_its_name_and_nothing_else(net: ClusterNet
 
 
 @pytest.mark.req("STR-RST-004", "CLU-PLC-002", "ERR-10062")
-def test_what_stands_in_the_way_is_told_at_once(client: Client) -> None:
-    """Servers that there are not, and subjects that are taken, are told before anybody sends a backup."""
+def test_restore_is_rejected_early_for_bad_placement_or_subjects(client: Client) -> None:
+    """Missing servers and overlapping subjects are reported before any backup data is sent."""
     client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s.>"]})
 
     def refused(**config: object) -> tuple[int, str]:
@@ -187,8 +187,8 @@ def test_what_stands_in_the_way_is_told_at_once(client: Client) -> None:
 
 @pytest.mark.req("STR-RST-004", "STR-RST-002")
 @pytest.mark.parametrize("fault", ["it is cut", "it does not come", "the stream is deleted"])
-def test_a_backup_that_comes_to_nothing_leaves_nothing(net: ClusterNet, client: Client, fault: str) -> None:
-    """No server keeps anything of it, and the name is free when the client hears of it."""
+def test_failed_restore_leaves_no_files_and_frees_the_name(net: ClusterNet, client: Client, fault: str) -> None:
+    """No server keeps any files, and the name is free by the time the client learns of the failure."""
     backup = large_backup(net, client)
     target = invite(client)
     feed(client, target, backup[:-1000])
@@ -211,8 +211,8 @@ def test_a_backup_that_comes_to_nothing_leaves_nothing(net: ClusterNet, client: 
 
 @pytest.mark.req("STR-RST-004")
 @pytest.mark.parametrize("replicas", [1, 3])
-def test_a_leader_lost_in_the_middle_ends_the_restore(net: ClusterNet, client: Client, replicas: int) -> None:
-    """The client finds nobody who takes more, the next leader lets the stream go, and the operator reads why."""
+def test_leader_loss_during_the_upload_aborts_the_restore(net: ClusterNet, client: Client, replicas: int) -> None:
+    """Further chunks get no responders, the next leader drops the stream, and a warning gives the reason."""
     backup = large_backup(net, client)
     target = invite(client, num_replicas=replicas)
     feed(client, target, backup[: len(backup) // 2])
@@ -221,11 +221,11 @@ def test_a_leader_lost_in_the_middle_ends_the_restore(net: ClusterNet, client: C
     net.run(2 * SECOND)
     asker = net.connect(next(name for name in net.nodes))
     net.elect()
-    if replicas == 1:  # nobody else has anything of it
+    if replicas == 1:  # no other server has a replica
         net.start(lost)
         net.run(10 * SECOND)
     assert net.run_until(lambda: not net.groups(STREAM))
-    net.run(5 * SECOND)  # until nobody thinks any more that the lost server listens
+    net.run(5 * SECOND)  # until the lost server's interest has expired
     answer = asker.request(target, backup[len(backup) // 2 :][:CHUNK])
     assert answer is not None
     assert answer.headers.startswith(NO_RESPONDERS)
@@ -240,8 +240,8 @@ def test_a_leader_lost_in_the_middle_ends_the_restore(net: ClusterNet, client: C
 
 
 @pytest.mark.req("STR-RST-004")
-def test_a_restore_outlives_the_leader_of_the_metadata(net: ClusterNet, client: Client) -> None:
-    """Who takes the backup needs nobody else than a quorum of the stream's own group."""
+def test_restore_survives_the_loss_of_the_meta_leader(net: ClusterNet, client: Client) -> None:
+    """The server that receives the backup needs only a quorum of the stream's own group."""
     client = net.connect(next(name for name in net.names if name != net.leader()))
     backup = large_backup(net, client)
     number, target = 0, invite(client, "T0")

@@ -85,7 +85,7 @@ def reconnect_route(net: ClusterNet, one: str, other: str) -> None:
 
 
 @pytest.mark.parametrize("seed", range(25))
-def test_random_leader_changes_leave_every_inbox_with_exactly_its_batches(seed: int) -> None:
+def test_random_leader_changes_deliver_exactly_the_requested_batches(seed: int) -> None:
     """Clients on all servers pull while leaders step down, die and lose routes. The last step fills every request."""
     rng, net = Random(seed), start_cluster(seed)
     clients: dict[str, Client] = {}
@@ -118,7 +118,7 @@ def test_random_leader_changes_leave_every_inbox_with_exactly_its_batches(seed: 
 
 
 @pytest.mark.parametrize("change", [step_down, kill_leader])
-def test_a_repeated_request_keeps_its_byte_limit_and_its_expiry(change: Callable[[ClusterNet, Client], None]) -> None:
+def test_pull_keeps_max_bytes_and_expiry_across_a_leader_change(change: Callable[[ClusterNet, Client], None]) -> None:
     """As without a leader change, three messages fit, and the request ends after five seconds."""
     net = start_cluster()
     client = start_pulling(net, batch=100, max_bytes=500, expires=5 * SECOND)
@@ -172,7 +172,7 @@ def test_the_old_leader_keeps_its_requests_if_the_transfer_fails() -> None:
     assert (net.leader(STREAM), count_deliveries(client), statuses(client)) == (leader, 2, [])
 
 
-def test_requests_that_have_ended_are_not_repeated() -> None:
+def test_finished_pull_requests_are_not_resent_to_a_new_leader() -> None:
     """Refused, expired and completed requests leave nothing behind on the client's server."""
     net = start_cluster(max_batch=5)
     client = start_pulling(net, batch=6)

@@ -1,4 +1,4 @@
-"""Accounts that share, in a cluster: what crosses accounts crosses servers as well."""
+"""Exports and imports in a cluster: messages that cross accounts also cross servers."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def net() -> ClusterNet:
 
 @pytest.mark.req("PRO-ACC-002")
 def test_imported_streams_cross_servers(net: ClusterNet) -> None:
-    """Importers on every server get a message once, under their name for it."""
+    """Importers on every server get a message once, under the imported subject."""
     a, near, far = net.connect("n1", "a"), net.connect("n1", "b"), net.connect("n2", "b")
     near.sub("pre.>")
     far.sub("pre.pub.*")
@@ -55,8 +55,8 @@ def test_imported_streams_cross_servers(net: ClusterNet) -> None:
 
 
 @pytest.mark.req("PRO-ACC-011")
-def test_a_group_is_one_over_accounts_and_servers(net: ClusterNet) -> None:
-    """Of a queue group with members in two accounts, on three servers, one gets each message."""
+def test_queue_group_spans_accounts_and_servers(net: ClusterNet) -> None:
+    """If a queue group has members in two accounts on several servers, exactly one member gets each message."""
     publisher = net.connect("n1", "a")
     members = [net.connect(server, user) for server, user in (("n2", "a"), ("n3", "b"), ("n2", "b"))]
     for member, subject in zip(members, ("pub.x", "pre.pub.x", "pre.pub.*"), strict=True):
@@ -73,7 +73,7 @@ def test_a_group_is_one_over_accounts_and_servers(net: ClusterNet) -> None:
 
 @pytest.mark.req("PRO-ACC-003")
 def test_a_service_on_another_server_answers(net: ClusterNet) -> None:
-    """A request goes to the service wherever it is, one or many answers come back, and nobody there is told at once."""
+    """A request reaches a service on any server and gets one or many replies, or no responders at once."""
     service, asking = net.connect("n1", "a"), net.connect("n2", "b")
     nobody = asking.request("ask", b"?")
     assert nobody is not None

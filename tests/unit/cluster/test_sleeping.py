@@ -1,4 +1,4 @@
-"""An account has JetStream on some servers of a cluster, and not on others: as while a reload goes round."""
+"""An account has JetStream on only some servers of a cluster, as during a rolling configuration reload."""
 
 from __future__ import annotations
 
@@ -16,19 +16,19 @@ STREAM: Final = "/S-"
 
 
 def security(*, jetstream: bool) -> SecurityConfig:
-    """Return what servers are configured with where the account ``A`` has JetStream, or has it no more."""
+    """Return a server configuration in which the account ``A`` has JetStream or does not."""
     limits = JetStreamLimits() if jetstream else None
     account = AccountConfig("A", users=(UserConfig("a", "a"),), jetstream=limits)
     return SecurityConfig(accounts=(account, AccountConfig("$SYS", users=(UserConfig("s", "s"),))))
 
 
 def sleep(net: ClusterNet, server: str) -> None:
-    """Take JetStream from the account on one server."""
+    """Disable JetStream for the account on one server."""
     net.step(server, SecurityChanged(security(jetstream=False)))
 
 
 def wake(net: ClusterNet, server: str) -> None:
-    """Give it back."""
+    """Enable JetStream for the account on one server."""
     net.step(server, SecurityChanged(security(jetstream=True)))
 
 
@@ -39,7 +39,7 @@ def net() -> ClusterNet:
 
 @pytest.fixture
 def client(net: ClusterNet) -> Client:
-    """Return who is connected to ``n4``, where it has created a stream with three replicas."""
+    """Return a client of ``n4`` that has created a stream with three replicas."""
     net.crown("n4")
     client = net.connect("n4", "a")
     assert "error" not in client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3})
@@ -47,14 +47,14 @@ def client(net: ClusterNet) -> Client:
 
 
 def settles(net: ClusterNet, client: Client) -> bool:
-    """Tell whether the stream arrives where it shall be."""
+    """Return whether the stream's replicas reach their assigned servers."""
     net.run(30 * SECOND)
     return "desired" not in client.api("STREAM.INFO.S")["cluster"]
 
 
 @pytest.mark.req("CLU-PUB-002", "CFG-RLD-002")
-def test_a_stream_is_led_where_its_account_has_jetstream(net: ClusterNet, client: Client) -> None:
-    """Who may not serve a stream hands it over; what was decided meanwhile counts when it may serve it again."""
+def test_leader_hands_over_when_its_account_loses_jetstream(net: ClusterNet, client: Client) -> None:
+    """A server that may not serve a stream hands it over, and later applies the changes that it missed."""
     first = next(name for name in net.groups(STREAM) if name != "n4")
     net.crown(first, STREAM)
     sleep(net, first)
@@ -68,8 +68,8 @@ def test_a_stream_is_led_where_its_account_has_jetstream(net: ClusterNet, client
 
 
 @pytest.mark.req("CLU-CHG-005", "STR-DEL-001")
-def test_a_stream_leaves_nothing_where_it_slept(net: ClusterNet, client: Client) -> None:
-    """A stream that moves away from such a server is removed there."""
+def test_moved_stream_is_removed_where_jetstream_is_disabled(net: ClusterNet, client: Client) -> None:
+    """A stream that moves off a server on which its account has no JetStream is deleted there."""
     gone = next(name for name in net.groups(STREAM) if name != "n4")
     sleep(net, gone)
     client.api("STREAM.PEER.REMOVE.S", {"peer": gone})
@@ -79,8 +79,8 @@ def test_a_stream_leaves_nothing_where_it_slept(net: ClusterNet, client: Client)
 
 @pytest.mark.req("CLU-CHG-001", "CFG-RLD-002")
 @pytest.mark.long
-def test_streams_move_although_they_sleep_where_the_metadata_are_led(net: ClusterNet, client: Client) -> None:
-    """The leader of the metadata looks after all streams, whether it may serve them or not."""
+def test_stream_scales_if_the_meta_leader_has_the_account_disabled(net: ClusterNet, client: Client) -> None:
+    """The meta leader manages all streams, whether or not it may serve them."""
     other = net.connect(next(name for name in net.groups(STREAM) if name != "n4"), "a")
     client.api("STREAM.UPDATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 1})
     sleep(net, "n4")
@@ -88,8 +88,8 @@ def test_streams_move_although_they_sleep_where_the_metadata_are_led(net: Cluste
 
 
 @pytest.mark.req("CLU-PUB-002", "CLU-REC-001")
-def test_a_healthy_server_leads_beside_a_sleeping_and_a_damaged_one() -> None:
-    """Neither of the two hands the stream to the other for ever."""
+def test_healthy_server_leads_if_others_are_disabled_or_damaged() -> None:
+    """The disabled server and the damaged server do not pass the leadership back and forth forever."""
     net = cluster(security=security(jetstream=True))
     net.crown("n3")
     client = net.connect("n3", "a")
@@ -104,8 +104,8 @@ def test_a_healthy_server_leads_beside_a_sleeping_and_a_damaged_one() -> None:
 
 @pytest.mark.req("STR-ACC-002", "CFG-RLD-002")
 @pytest.mark.parametrize("meanwhile", [security(jetstream=False), SecurityConfig()], ids=["no JetStream", "no account"])
-def test_a_stream_that_has_slept_is_held_to_the_limits_of_now(meanwhile: SecurityConfig) -> None:
-    """Not to those that its account had before."""
+def test_reenabled_stream_uses_the_accounts_current_limits(meanwhile: SecurityConfig) -> None:
+    """The limits that the account had before JetStream was disabled no longer apply."""
     net = cluster(size=1, security=security(jetstream=True))
     net.connect("n1", "a").api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"]})
     limited = AccountConfig("A", users=(UserConfig("a", "a"),), jetstream=JetStreamLimits(max_storage=150))

@@ -1,4 +1,4 @@
-"""When a group's log gives way to a snapshot: what is written for it stays in proportion to what clients publish."""
+"""Log compaction: the data written for snapshots stays proportional to what clients publish."""
 
 from __future__ import annotations
 
@@ -30,14 +30,14 @@ def publish(net: ClusterNet, client: Client, count: int, size: int) -> None:
 
 
 def snapshots(net: ClusterNet, name: str) -> int:
-    """Return after which entry the group's last snapshot of a server was made."""
+    """Return the index of a server's latest snapshot of the stream's group, or 0."""
     snapshot = net.groups("/S-")[name].raft.state.snapshot
     return 0 if snapshot is None else snapshot.index
 
 
 @pytest.mark.req("CLU-REC-001")
-def test_a_large_state_is_written_seldom() -> None:
-    """The more a stream holds, the more is published between two snapshots; members are not busy at the same time."""
+def test_snapshots_get_rarer_as_the_stream_grows() -> None:
+    """The gap between snapshots grows with the stream, and the members take their snapshots at different times."""
     net = cluster(compact_entries=100)
     client = net.connect("n1")
     client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3})
@@ -57,7 +57,7 @@ def test_a_large_state_is_written_seldom() -> None:
 @pytest.mark.req("CLU-REC-001")
 @pytest.mark.long
 def test_a_log_of_large_messages_stays_short() -> None:
-    """A stream that keeps little leaves no long log behind, however few its messages are."""
+    """A stream that retains little has no large log, even if it gets only a few large messages."""
     net = cluster(size=1)
     client = net.connect("n1")
     client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "max_msgs": 3})
@@ -71,7 +71,7 @@ _MANY: Final = 12_000
 
 
 def _filled(bodies: GroupBodies, first: bytes = b"x") -> Replica:
-    """Return a stream that has lost nine messages in ten of its first segment, and not the ``first``."""
+    """Return a stream with nine of every ten messages in its first segment deleted, but not ``first``."""
     replica = Replica(StreamConfig(name="S", subjects=["s"], storage=StorageKind.FILE), 0, DEFAULT, bodies)
     for number in range(_MANY):
         replica.apply(Publish(b"s", 0, b"x" * 64 if number else first, 1))
@@ -83,8 +83,8 @@ def _filled(bodies: GroupBodies, first: bytes = b"x") -> Replica:
     return replica
 
 
-def test_a_state_is_written_ahead_in_parts() -> None:
-    """Little is left for the moment when the log begins anew, and the stream is whole after each part."""
+def test_snapshot_is_prepared_incrementally() -> None:
+    """Little work is left for the log rotation, and the stream is intact after each step."""
     disk = MemoryDisk()
     bodies = GroupBodies(disk, "g/shelf", None)
     replica = _filled(bodies)
@@ -99,8 +99,8 @@ def test_a_state_is_written_ahead_in_parts() -> None:
     assert GroupBodies(disk, "g/shelf", None).restore(state, DEFAULT).snapshot() == whole
 
 
-def test_a_state_does_not_wait_for_ever() -> None:
-    """Where messages come faster than they are written ahead, the log begins anew all the same."""
+def test_snapshot_preparation_ends_under_sustained_publishing() -> None:
+    """The log is rotated even if messages arrive faster than the snapshot is prepared."""
     bodies = GroupBodies(MemoryDisk(), "g/shelf", None)
     replica = _filled(bodies)
     parts = 0
@@ -113,8 +113,8 @@ def test_a_state_does_not_wait_for_ever() -> None:
     assert bodies.restore(bodies.save(replica), DEFAULT).snapshot() == whole
 
 
-def test_a_message_that_was_moved_ahead_is_erased_whole() -> None:
-    """No copy of it stays in the segment that was being emptied."""
+def test_secure_delete_erases_both_copies_of_a_relocated_message() -> None:
+    """No copy of the message remains in the segment that was being emptied."""
     disk = MemoryDisk()
     bodies = GroupBodies(disk, "g/shelf", None)
     replica = _filled(bodies, first=b"secret")
@@ -132,8 +132,8 @@ def test_a_message_that_was_moved_ahead_is_erased_whole() -> None:
 
 @pytest.mark.req("STR-CRT-003")
 @pytest.mark.parametrize("storage", ["file", "memory"])
-def test_a_creation_is_answered_once(storage: str) -> None:
-    """A server that starts again with a snapshot, and leads, neither answers nor announces what was created before."""
+def test_leader_restarted_from_a_snapshot_does_not_reannounce_creation(storage: str) -> None:
+    """A server that restarts from a snapshot and then leads neither answers nor announces an earlier creation."""
     net = cluster(compact_entries=5)
     client, listener = net.connect("n1"), net.connect("n1")
     listener.sub("$JS.EVENT.ADVISORY.STREAM.CREATED.>")

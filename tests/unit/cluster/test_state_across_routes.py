@@ -88,7 +88,7 @@ def test_the_audit_names_a_client_of_another_server(*, old_leader: bool) -> None
 
 
 @pytest.mark.req("STR-CRT-003", "STR-CRT-004")
-def test_a_cluster_answers_a_repeated_create_in_its_own_way() -> None:
+def test_repeated_create_omits_did_create_and_checks_limits_in_order() -> None:
     """A cluster omits ``did_create``, and reports a stream's own limits and then its name before a lack of space."""
     limits = JetStreamLimits(max_memory=1000, memory_max_stream_bytes=2000)
     net = cluster(
@@ -106,7 +106,7 @@ def test_a_cluster_answers_a_repeated_create_in_its_own_way() -> None:
 
 
 @pytest.mark.req("STR-INF-010")
-def test_a_cluster_looks_up_a_stream_before_it_reads_the_request() -> None:
+def test_missing_stream_is_reported_before_an_invalid_body() -> None:
     """A missing stream is reported before a bad body, and a page beyond the last stream is an empty list."""
     client = cluster().connect("n1")
     for endpoint in ("INFO", "PURGE", "MSG.GET", "MSG.DELETE"):

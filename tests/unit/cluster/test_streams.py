@@ -1,4 +1,4 @@
-"""Replicated streams as clients of any server see them, and as they stand on every server."""
+"""Replicated streams: what the clients of any server see, and what each server stores."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ def code(answer: Any) -> int:  # noqa: ANN401 - JSON
 
 
 def stored(net: ClusterNet) -> list[dict[int, bytes]]:
-    """Return what each living server keeps of the stream."""
+    """Return the messages that each running server stores for the stream."""
     hosts = []
     for node in net.nodes.values():
         assert node.broker.jetstream is not None
@@ -61,7 +61,7 @@ def stored(net: ClusterNet) -> list[dict[int, bytes]]:
 
 
 def agree(net: ClusterNet, copies: int = 3) -> None:
-    """Let the cluster come to rest, and assert that all is in order and all replicas are equal."""
+    """Let the cluster settle, and assert that its invariants hold and that all replicas are equal."""
     net.run(3 * SECOND)
     net.check()
     digests = net.digests("S")
@@ -74,7 +74,7 @@ def agree(net: ClusterNet, copies: int = 3) -> None:
 
 @pytest.mark.req("CLU-MET-002", "CLU-MET-004", "STR-CRT-003")
 def test_a_stream_is_created_at_any_server_and_answered_once(net: ClusterNet, clients: list[Client]) -> None:
-    """Whichever server is asked, the stream's first leader answers, once, and says so in one advisory."""
+    """Whichever server gets the request, the stream's first leader responds once and sends one advisory."""
     clients[0].sub("$JS.EVENT.ADVISORY.STREAM.>")
     for number, client in enumerate(clients):
         name = f"S{number}"
@@ -88,8 +88,8 @@ def test_a_stream_is_created_at_any_server_and_answered_once(net: ClusterNet, cl
 
 
 @pytest.mark.req("STR-CRT-003")
-def test_the_same_stream_may_be_asked_for_again_and_another_may_not(clients: list[Client]) -> None:
-    """An equal configuration is answered as before; another one of that name, or of its subjects, is refused."""
+def test_identical_create_succeeds_and_conflicting_create_fails(clients: list[Client]) -> None:
+    """An identical configuration succeeds again. A different one with the same name or subjects is rejected."""
     first = create(clients[0])
     again = create(clients[1])
     assert again["config"] == first["config"]
@@ -99,8 +99,8 @@ def test_the_same_stream_may_be_asked_for_again_and_another_may_not(clients: lis
     assert code(create(clients[2], name="T", subjects=["s.x"])) == CODES["overlap"]
 
 
-def test_two_who_ask_for_one_stream_at_once_are_both_answered(net: ClusterNet, clients: list[Client]) -> None:
-    """Equal creations under way at the same time make one stream, and both clients hear of it."""
+def test_concurrent_identical_creates_all_succeed(net: ClusterNet, clients: list[Client]) -> None:
+    """Concurrent identical create requests make one stream, and every client gets a response."""
     inboxes = [ask(client, "STREAM.CREATE.S", CONFIG) for client in clients]
     net.run(5 * SECOND)
 
@@ -114,10 +114,10 @@ def test_two_who_ask_for_one_stream_at_once_are_both_answered(net: ClusterNet, c
     [({**CONFIG, "max_msgs": 7}, "exists"), ({**CONFIG, "name": "T"}, "overlap")],
     ids=["another configuration", "the same subjects"],
 )
-def test_of_two_streams_that_exclude_each_other_one_is_created(
+def test_only_the_first_of_two_conflicting_creates_succeeds(
     net: ClusterNet, clients: list[Client], second: dict[str, object], refusal: str
 ) -> None:
-    """Where creations that exclude each other are under way at once, all keep the first and refuse the other."""
+    """If conflicting create requests are concurrent, all servers keep the first and reject the other."""
     first = ask(clients[0], "STREAM.CREATE.S", CONFIG)
     other = ask(clients[0], f"STREAM.CREATE.{second['name']}", second)
     net.run(5 * SECOND)
@@ -129,8 +129,8 @@ def test_of_two_streams_that_exclude_each_other_one_is_created(
 
 
 @pytest.mark.req("CLU-PLC-002")
-def test_there_are_no_more_replicas_than_servers(clients: list[Client]) -> None:
-    """A stream that wants five replicas of three servers finds no suitable peers."""
+def test_more_replicas_than_servers_is_rejected(clients: list[Client]) -> None:
+    """A request for five replicas on three servers finds no suitable peers."""
     answer = create(clients[1], num_replicas=5)
 
     assert code(answer) == CODES["peers"]
@@ -139,7 +139,7 @@ def test_there_are_no_more_replicas_than_servers(clients: list[Client]) -> None:
 
 @pytest.mark.req("CLU-RD-005")
 def test_a_stream_that_does_not_exist_is_not_found_at_any_server(clients: list[Client]) -> None:
-    """A missing stream is answered at once, by exactly one server, whichever is asked."""
+    """Whichever server gets a request for a missing stream, exactly one server responds at once."""
     for client in clients:
         for endpoint in ("STREAM.INFO.NO", "STREAM.DELETE.NO", "CONSUMER.NAMES.NO"):
             assert code(client.api(endpoint, timeout=100 * MILLISECOND)) == CODES["missing"]
@@ -149,7 +149,7 @@ def test_a_stream_that_does_not_exist_is_not_found_at_any_server(clients: list[C
 
 
 def test_an_update_reaches_every_replica(net: ClusterNet, clients: list[Client]) -> None:
-    """After an update asked for anywhere every replica has the new configuration and keeps to it."""
+    """After an update through any server, every replica has the new configuration and enforces it."""
     create(clients[0])
     for number in range(5):
         clients[1].store("s.a", b"%d" % number)
@@ -163,13 +163,13 @@ def test_an_update_reaches_every_replica(net: ClusterNet, clients: list[Client])
     assert stored(net) == [{5: b"4", 6: b"5"}] * 3
 
 
-def test_an_update_whose_leader_dies_comes_into_force_all_the_same(net: ClusterNet, clients: list[Client]) -> None:
-    """What the metadata log decided, the stream's next leader carries out, where the one of then did not live to."""
+def test_update_takes_effect_even_if_the_stream_leader_dies(net: ClusterNet, clients: list[Client]) -> None:
+    """The stream's next leader applies a committed metadata update that the previous leader did not finish."""
     create(clients[0])
     leader = net.leader(STREAM)
     meta = net.leader()
 
-    def loses(source: str, _target: str, message: object) -> bool:  # the stream's group is mute, the meta group is not
+    def loses(source: str, _target: str, message: object) -> bool:  # silences only the stream's group
         return source == leader and isinstance(message, GroupMessage) and STREAM in message.group
 
     net.loses = loses
@@ -188,8 +188,8 @@ def test_an_update_whose_leader_dies_comes_into_force_all_the_same(net: ClusterN
     agree(net)
 
 
-def test_updates_in_a_row_end_with_the_last(net: ClusterNet, clients: list[Client]) -> None:
-    """Of updates under way at once the one decided last is in force everywhere."""
+def test_concurrent_updates_converge_on_one_config(net: ClusterNet, clients: list[Client]) -> None:
+    """After concurrent updates, the one that was committed last is in force on all servers."""
     create(clients[0])
     for limit in range(1, 8):
         ask(clients[limit % 3], "STREAM.UPDATE.S", {**CONFIG, "max_msgs": limit})
@@ -202,7 +202,7 @@ def test_updates_in_a_row_end_with_the_last(net: ClusterNet, clients: list[Clien
 
 @pytest.mark.req("STR-DEL-001")
 def test_a_deleted_stream_leaves_nothing_behind(net: ClusterNet, clients: list[Client]) -> None:
-    """After a delete no server has the group, or a file of it, or anybody who listens on the subjects."""
+    """After a delete, no server has the stream's group, its files or interest in its subjects."""
     create(clients[0])
     clients[0].store("s.a", b"x")
     group = net.groups(STREAM)["n1"].name
@@ -217,8 +217,8 @@ def test_a_deleted_stream_leaves_nothing_behind(net: ClusterNet, clients: list[C
     assert answer.headers.startswith(b"NATS/1.0 503")
 
 
-def test_a_stream_that_comes_again_is_empty(net: ClusterNet, clients: list[Client]) -> None:
-    """A stream created after one of its name was deleted has nothing of the old one, on any replica."""
+def test_recreated_stream_is_empty(net: ClusterNet, clients: list[Client]) -> None:
+    """A stream that reuses the name of a deleted stream has none of the old data on any replica."""
     create(clients[0])
     clients[0].store("s.a", b"old")
     old = net.groups(STREAM)["n1"].name
@@ -231,8 +231,8 @@ def test_a_stream_that_comes_again_is_empty(net: ClusterNet, clients: list[Clien
     assert stored(net) == [{1: b"new"}] * 3
 
 
-def test_a_stream_deleted_and_asked_for_in_one_breath_has_one_fate(net: ClusterNet, clients: list[Client]) -> None:
-    """A creation that is decided after a deletion under way does not bring the old group back to life."""
+def test_create_racing_a_delete_does_not_revive_the_stream(net: ClusterNet, clients: list[Client]) -> None:
+    """A create request that is decided after a pending delete does not bring back the old group."""
     create(clients[0])
     clients[0].store("s.a", b"old")
     gone = ask(clients[0], "STREAM.DELETE.S", None)
@@ -245,7 +245,7 @@ def test_a_stream_deleted_and_asked_for_in_one_breath_has_one_fate(net: ClusterN
 
 
 def test_a_server_that_was_away_learns_of_a_deletion(net: ClusterNet, clients: list[Client]) -> None:
-    """A server that was down while a stream was deleted and created again ends with the new one alone."""
+    """A server that was down while a stream was deleted and recreated ends up with only the new stream."""
     create(clients[0])
     clients[0].store("s.a", b"old")
     away = net.followers()[0]
@@ -269,7 +269,7 @@ def test_a_server_that_was_away_learns_of_a_deletion(net: ClusterNet, clients: l
 
 @pytest.mark.req("CLU-RD-001", "CLU-MET-002", "CLU-INF-004")
 def test_every_server_gives_the_same_answers(net: ClusterNet, clients: list[Client]) -> None:
-    """Names, lists, infos, messages and the account's figures are the same whichever server is asked."""
+    """Names, lists, infos, messages and account statistics are the same through every server."""
     create(clients[0])
     for number in range(4):
         clients[number % 3].store(f"s.{number}", b"%d" % number)
@@ -293,7 +293,7 @@ def test_every_server_gives_the_same_answers(net: ClusterNet, clients: list[Clie
 
 
 def _timeless(answer: Any) -> str:  # noqa: ANN401 - JSON
-    """Return an answer without the time at which it was given, and without what asking changes."""
+    """Return a response without its timestamps and without the counters that a request changes."""
     without = {key: value for key, value in answer.items() if key not in {"ts", "api"}}
     for each in without.get("streams", []) if isinstance(without.get("streams"), list) else []:
         if isinstance(each, dict):
@@ -305,8 +305,8 @@ def _timeless(answer: Any) -> str:  # noqa: ANN401 - JSON
 
 
 @pytest.mark.req("CLU-PUB-001", "CLU-PUB-005")
-def test_a_publish_through_any_server_is_acknowledged_and_kept_by_all(net: ClusterNet, clients: list[Client]) -> None:
-    """Publishes through leader and followers get dense sequences, and every replica stores the same."""
+def test_publish_through_any_server_is_acked_and_stored_by_all(net: ClusterNet, clients: list[Client]) -> None:
+    """Publishes through the leader and the followers get consecutive sequences, and all replicas store them."""
     create(clients[0])
 
     acks = [clients[number % 3].store("s.a", b"%d" % number)["seq"] for number in range(9)]
@@ -317,7 +317,7 @@ def test_a_publish_through_any_server_is_acknowledged_and_kept_by_all(net: Clust
 
 @pytest.mark.req("CLU-PUB-001", "CLU-PUB-002")
 def test_an_ack_waits_for_a_quorum(net: ClusterNet, clients: list[Client]) -> None:
-    """With one follower of two a publish is acknowledged; with none it is not, until one is back."""
+    """A publish is acknowledged with one of two followers reachable. With none, it waits until one returns."""
     create(clients[0])
     leader = net.leader(STREAM)
     client = next(client for client in clients if client.server == leader)
@@ -337,8 +337,8 @@ def test_an_ack_waits_for_a_quorum(net: ClusterNet, clients: list[Client]) -> No
 
 
 @pytest.mark.req("CLU-PUB-003", "CLU-PUB-004")
-def test_nobody_is_answered_for_what_another_leader_stored(net: ClusterNet, clients: list[Client]) -> None:
-    """Publishes at a leader that is cut off get no ack, although entries of a new leader fill their places."""
+def test_deposed_leaders_uncommitted_publishes_are_never_acked(net: ClusterNet, clients: list[Client]) -> None:
+    """Publishes to a partitioned leader get no ack, even after a new leader's entries take their log indexes."""
     create(clients[0])
     leader = net.leader(STREAM)
     cut_off = next(client for client in clients if client.server == leader)
@@ -361,7 +361,7 @@ def test_nobody_is_answered_for_what_another_leader_stored(net: ClusterNet, clie
 
 @pytest.mark.req("CLU-PUB-006", "STR-DUP-001")
 def test_duplicates_are_known_to_the_next_leader(net: ClusterNet, clients: list[Client]) -> None:
-    """A message ID that one leader stored is a duplicate, of the same sequence, to its successor."""
+    """A message ID that one leader stored is a duplicate with the same sequence for its successor."""
     create(clients[0])
     assert clients[0].store("s.a", b"once", msg_id="id-1")["seq"] == 1
     net.kill(net.leader(STREAM))
@@ -375,7 +375,7 @@ def test_duplicates_are_known_to_the_next_leader(net: ClusterNet, clients: list[
 
 
 @pytest.mark.req("CLU-PUB-006")
-def test_ids_of_lost_publishes_are_forgotten(net: ClusterNet, clients: list[Client]) -> None:
+def test_msg_id_of_an_uncommitted_publish_can_be_reused(net: ClusterNet, clients: list[Client]) -> None:
     """The message ID of a publish that never committed may be used again."""
     create(clients[0])
     leader = net.leader(STREAM)
@@ -400,8 +400,8 @@ def test_refused_messages_take_no_sequence(net: ClusterNet, clients: list[Client
     agree(net)
 
 
-def test_old_messages_expire_on_every_replica_at_the_same_place(net: ClusterNet, clients: list[Client]) -> None:
-    """Messages leave by age on all replicas alike, because the leader says when."""
+def test_max_age_expires_messages_identically_on_every_replica(net: ClusterNet, clients: list[Client]) -> None:
+    """All replicas expire messages at the same point, because the leader decides when."""
     create(clients[0], max_age=2 * SECOND, duplicate_window=SECOND)
     for number in range(3):
         clients[number].store("s.a", b"%d" % number)
@@ -411,8 +411,8 @@ def test_old_messages_expire_on_every_replica_at_the_same_place(net: ClusterNet,
     assert stored(net) == [{}] * 3
 
 
-def test_a_stream_of_one_replica_serves_the_whole_cluster(net: ClusterNet, clients: list[Client]) -> None:
-    """A stream kept by one server is created, published to, read and deleted from any."""
+def test_single_replica_stream_is_usable_from_every_server(net: ClusterNet, clients: list[Client]) -> None:
+    """A stream on one server can be created, published to, read and deleted through any server."""
     answer = create(clients[0], num_replicas=1)
     assert answer["did_create"]
     (home,) = net.groups(STREAM)
@@ -431,7 +431,7 @@ def test_a_stream_of_one_replica_serves_the_whole_cluster(net: ClusterNet, clien
 
 
 def test_streams_are_spread_over_the_servers(net: ClusterNet, clients: list[Client]) -> None:
-    """Streams of one replica are placed where the fewest are kept."""
+    """Single-replica streams are placed on the servers that have the fewest streams."""
     for number in range(6):
         create(clients[0], name=f"S{number}", subjects=[f"s{number}"], num_replicas=1)
     net.run(SECOND)
@@ -442,8 +442,8 @@ def test_streams_are_spread_over_the_servers(net: ClusterNet, clients: list[Clie
 # -- how often something is sent ----------------------------------------------------------------------------------
 
 
-def test_publishes_of_one_read_travel_together(net: ClusterNet, clients: list[Client]) -> None:
-    """What arrives in one read is one entry, but for the first message, which asks for room; one packet carries it."""
+def test_publishes_in_one_read_are_replicated_in_one_append(net: ClusterNet, clients: list[Client]) -> None:
+    """One read becomes one entry, except for its first message, which checks for space. One packet carries both."""
     create(clients[0])
     leader = next(client for client in clients if client.server == net.leader(STREAM))
     net.run(SECOND)
@@ -461,8 +461,8 @@ def _appends(sent: list[Any]) -> list[AppendEntries]:
 
 
 @pytest.mark.req("STR-SCH-005", "STR-SCH-007")
-def test_a_schedule_goes_on_under_another_leader(net: ClusterNet, clients: list[Client]) -> None:
-    """What a schedule has stored is the same on all replicas, and the next leader goes on where the last one ended."""
+def test_message_schedule_continues_after_a_leader_change(net: ClusterNet, clients: list[Client]) -> None:
+    """Scheduled messages are the same on all replicas, and the next leader resumes where the last one stopped."""
     create(clients[0], subjects=["s.>", "t"], allow_msg_schedules=True)
     block = headers.build(b"", [(b"Nats-Schedule", b"@every 5s"), (b"Nats-Schedule-Target", b"t")])
     assert clients[0].request("s.a", b"tick", block) is not None

@@ -88,7 +88,7 @@ def subscriber(net: ClusterNet, server: str, subject: str, user: str = "") -> Cl
 
 
 @pytest.mark.parametrize("only", [False, True])
-def test_each_server_traces_its_part(*, only: bool) -> None:
+def test_each_server_on_the_route_reports_its_own_trace_events(*, only: bool) -> None:
     """The publisher's server shows a hop for each route. A trace-only message reaches no subscriber."""
     net = ClusterNet()
     subscribers = [subscriber(net, name, "x") for name in ("n2", "n3")]
@@ -101,7 +101,7 @@ def test_each_server_traces_its_part(*, only: bool) -> None:
     assert hops == ([] if only else [b"1", b"2"])
 
 
-def test_a_replicated_stream_reports_its_outcome() -> None:
+def test_trace_reports_the_result_of_a_replicated_publish() -> None:
     """The leader's trace waits for the commit. Neither a trace-only publish nor a trace-only request has an effect."""
     net = cluster()
     client = net.connect("n1")

@@ -1,4 +1,4 @@
-"""What a turn of a server does, and what it does not do in vain."""
+"""The work that a server does in one turn, and the unnecessary work that it avoids."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from refjs.types.units import MILLISECOND
 from tests.support.cluster_net import stocked_cluster
 
 
-def test_a_copy_more_than_needed_makes_no_work() -> None:
-    """A leader looks after its group when it proposes, and when that commits: not for what each disk has besides."""
+def test_acks_beyond_the_quorum_cause_no_extra_leader_work() -> None:
+    """A leader processes its group at the proposal and at the commit, but not for each additional durable copy."""
     net = stocked_cluster()
     leader = net.leader("/S-")
     net.run(100 * MILLISECOND)
@@ -22,8 +22,8 @@ def test_a_copy_more_than_needed_makes_no_work() -> None:
     assert node.followed - before == 2
 
 
-def test_syncs_that_end_together_are_answered_together() -> None:
-    """A follower accepts, in one turn and in their order, what several syncs have made durable."""
+def test_follower_acks_several_completed_syncs_in_one_turn() -> None:
+    """A follower acknowledges the entries of several completed syncs in one turn and in order."""
     net = stocked_cluster()
     leader, follower = net.leader("/S-"), net.followers("/S-")[0]
     client, node = net.connect(leader), net.nodes[follower]

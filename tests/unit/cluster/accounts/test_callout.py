@@ -46,7 +46,7 @@ def test_a_configured_service_admits_clients_of_another_server() -> None:
 
 
 @pytest.mark.req("PRO-AUT-006", "PRO-AUT-015", "PRO-AUT-021")
-def test_an_account_service_admits_clients_of_a_server_with_a_cache(tmp_path: Path) -> None:
+def test_account_callout_admits_clients_of_a_cache_resolver_server(tmp_path: Path) -> None:
     """The server fetches the assigned account, the client can use JetStream at once, and a revocation closes it."""
     site, key = OperatorNet(tmp_path, ResolverKind.FULL, ResolverKind.CACHE, ResolverKind.FULL), user_key()
     target = site.account()

@@ -21,7 +21,9 @@ FULL, CACHE = ResolverKind.FULL, ResolverKind.CACHE
 @pytest.mark.req("PRO-AUT-021")
 @pytest.mark.parametrize("kind", [FULL, CACHE])
 @pytest.mark.parametrize("hard_delete", [False, True])
-def test_a_server_that_was_down_catches_up(tmp_path: Path, kind: ResolverKind, *, hard_delete: bool) -> None:
+def test_server_that_was_down_catches_up_on_account_changes(
+    tmp_path: Path, kind: ResolverKind, *, hard_delete: bool
+) -> None:
     """It admits an added account, and refuses a closed and a deleted one. The deleted account stays deleted."""
     site = OperatorNet(tmp_path, FULL, FULL, kind, hard_delete=hard_delete)
     closed, deleted, added = site.account(), site.account(), account_key()
@@ -108,7 +110,7 @@ def test_an_old_hard_deletion_does_not_undo_an_upload(tmp_path: Path) -> None:
 
 
 @pytest.mark.req("PRO-AUT-021")
-def test_a_server_catches_up_from_older_servers(tmp_path: Path) -> None:
+def test_resolver_catches_up_from_older_servers_by_pack_request(tmp_path: Path) -> None:
     """If its peers lack the capability, a server sends them no notes and uses a pack request instead."""
     site = OperatorNet(tmp_path)
     account = site.account()
@@ -130,7 +132,7 @@ def test_a_server_catches_up_from_older_servers(tmp_path: Path) -> None:
 
 
 @pytest.mark.req("PRO-AUT-021")
-def test_a_lookup_ends_quickly(tmp_path: Path) -> None:
+def test_unknown_account_is_rejected_within_the_lookup_timeout(tmp_path: Path) -> None:
     """An unknown account is refused after all servers have answered, or after the timeout if one is silent."""
     site = OperatorNet(tmp_path)
     net = site.start()

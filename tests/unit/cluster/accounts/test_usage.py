@@ -47,7 +47,7 @@ def test_the_connection_limit_counts_all_servers() -> None:
 
 
 @pytest.mark.req("CLU-ACC-002")
-def test_a_restart_keeps_the_count_right() -> None:
+def test_connection_count_is_correct_after_a_server_restart() -> None:
     """A restarted server's former connections no longer count, and that server learns the others' connections."""
     net = limited(2)
     login(net, "n1"), login(net, "n2")
@@ -58,7 +58,7 @@ def test_a_restart_keeps_the_count_right() -> None:
 
 
 @pytest.mark.req("CLU-ACC-002")
-def test_the_excess_of_a_partition_is_closed() -> None:
+def test_connections_over_the_limit_are_closed_after_a_partition() -> None:
     """Each side of a partition has the whole limit. After healing, only the newest connections are closed."""
     net = limited(3)
     users = [login(net, "n1"), login(net, "n2")]
@@ -150,7 +150,7 @@ def test_account_info_counts_the_requests_of_all_servers() -> None:
     assert (counted["total"], counted["errors"]) == (6, 3)
 
 
-def test_an_invalid_note_is_logged_and_ignored() -> None:
+def test_invalid_account_state_from_a_peer_is_logged_and_ignored() -> None:
     """A truncated note or an unknown topic does not stop the server."""
     net = limited(1)
     net.deliver("n1", AccountNote(ServerId("n2"), 99, b"x"))

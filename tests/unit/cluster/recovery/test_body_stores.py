@@ -1,4 +1,4 @@
-"""The messages of replicated file streams are on a shelf: what that means for memory, damage, erasure and followers."""
+"""Replicated file streams keep message bodies on disk: memory use, corruption, secure deletes and followers."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def body(seq: int) -> bytes:
 
 
 def filled(count: int = 60, *, replicas: int = 3, **options: int) -> tuple[ClusterNet, Client]:
-    """Return a cluster with a stream whose messages are on shelves, but for the last few."""
+    """Return a cluster with a stream whose messages are in the body stores, except for the last few."""
     net = cluster(compact_entries=10, **options)
     client = net.connect("n1")
     client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": replicas})
@@ -39,7 +39,7 @@ def filled(count: int = 60, *, replicas: int = 3, **options: int) -> tuple[Clust
 
 
 def damage(net: ClusterNet, server: str, seq: int) -> None:
-    """Let the disk of a server lose a message that is on its shelf."""
+    """Corrupt a message in a server's body store."""
     struck = 0
     for name in net.disks[server].list(""):
         at = net.disks[server].read(name).find(body(seq)) if "/shelf/" in name else -1
@@ -50,7 +50,7 @@ def damage(net: ClusterNet, server: str, seq: int) -> None:
 
 
 def read(client: Client, seq: int) -> bytes:
-    """Return a message as soon as somebody can give it."""
+    """Return a message's body, retrying until a replica can serve it."""
     while True:
         answer = client.api("STREAM.MSG.GET.S", {"seq": seq})
         if answer is not None and "message" in answer:
@@ -63,8 +63,8 @@ def healed(net: ClusterNet) -> bool:
 
 
 @pytest.mark.req("CLU-REC-001")
-def test_memory_does_not_grow_with_a_stream_on_disk() -> None:
-    """Three replicas of 64 MiB have a small part of it in memory, logs and snapshots included."""
+def test_file_stream_replicas_keep_little_data_in_memory() -> None:
+    """Three replicas of a 64 MiB stream keep only a small part of it in memory, including logs and snapshots."""
     net = cluster()
     client = net.connect("n1")
     client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3})
@@ -86,8 +86,8 @@ def test_memory_does_not_grow_with_a_stream_on_disk() -> None:
 
 @pytest.mark.req("CLU-REC-006", "STR-SEQ-004")
 @pytest.mark.parametrize("running", [True, False])
-def test_a_message_that_one_disk_lost_comes_back(running: bool) -> None:  # noqa: FBT001 - a parameter of the test
-    """It is lost to nobody: who has it leads, and brings it to who has not, whenever that is noticed."""
+def test_message_corrupted_on_one_replica_is_repaired(running: bool) -> None:  # noqa: FBT001 - a parameter of the test
+    """A replica with an intact copy takes the lead and repairs the damaged one, whenever the damage is found."""
     net, client = filled()
     hurt = net.leader(STREAM)
     reader = net.connect(next(name for name in net.names if name != hurt))
@@ -116,8 +116,8 @@ def test_a_message_that_one_disk_lost_comes_back(running: bool) -> None:  # noqa
 
 
 @pytest.mark.req("CLU-REC-006", "STR-SEQ-004")
-def test_two_disks_that_lost_different_messages_heal_each_other() -> None:
-    """As long as each message is somewhere every replica has all of them again, and the stream is served meanwhile."""
+def test_two_replicas_with_different_corrupt_messages_are_repaired() -> None:
+    """If each message has an intact copy, every replica is repaired and the stream stays available meanwhile."""
     net, client = filled()
     for name in net.names:
         net.kill(name)
@@ -138,10 +138,10 @@ def test_two_disks_that_lost_different_messages_heal_each_other() -> None:
 
 @pytest.mark.req("CLU-REC-006", "STR-SEQ-004")
 @pytest.mark.parametrize("at", range(0, 40, 4))
-def test_a_lost_message_is_found_at_a_start_whatever_else_is_damaged(at: int) -> None:
-    """A damaged beginning of a file does not hide what is lost behind it.
+def test_corrupt_message_is_found_despite_a_corrupt_file_header(at: int) -> None:
+    """At startup, corruption at the start of a file does not hide a corrupt message later in it.
 
-    Found by ``chaos`` with seed 201661: the length of what stands before the messages led past all of them.
+    ``chaos`` with seed 201661 found this case: a corrupt header length pointed past all the messages.
     """
     net, _ = filled()
     hurt = next(name for name in net.names if name not in ("n1", net.leader(STREAM)))
@@ -159,8 +159,8 @@ def test_a_lost_message_is_found_at_a_start_whatever_else_is_damaged(at: int) ->
 
 
 @pytest.mark.req("CLU-REC-006", "STR-SEQ-004")
-def test_a_single_replica_goes_on_without_what_its_disk_lost() -> None:
-    """Where nobody else has a message the stream goes on without it, as on a lone server."""
+def test_single_replica_continues_without_a_corrupt_message() -> None:
+    """If no other replica has a corrupt message, the stream continues without it, as on a standalone server."""
     net, client = filled(replicas=1)
     keeper = net.leader(STREAM)
     damage(net, keeper, 7)
@@ -175,8 +175,8 @@ def test_a_single_replica_goes_on_without_what_its_disk_lost() -> None:
 
 
 @pytest.mark.req("CLU-REC-001")
-def test_a_follower_that_lags_reads_the_logs_of_the_past() -> None:
-    """Entries that a snapshot has replaced are on the leader's disk as long as they are less than the state."""
+def test_lagging_follower_catches_up_from_old_logs_without_snapshot() -> None:
+    """The leader keeps compacted entries on disk for as long as they are smaller than the state."""
     net, client = filled(200, retain_entries=0)
     late = next(name for name in net.names if name not in ("n1", net.leader(STREAM), net.leader()))
     net.kill(late)
@@ -192,8 +192,8 @@ def test_a_follower_that_lags_reads_the_logs_of_the_past() -> None:
 
 @pytest.mark.req("STR-MDEL-001")
 @pytest.mark.parametrize("seq", [3, 60])
-def test_an_erased_message_is_on_no_disk(seq: int) -> None:
-    """The leader's disk has it no more when the answer comes, old or new, and the others' soon after."""
+def test_securely_deleted_message_is_erased_from_every_disk(seq: int) -> None:
+    """An old or new message is off the leader's disk before the response, and off the other disks soon after."""
     net, client = filled()
     leader = net.leader(STREAM)
 
@@ -218,7 +218,7 @@ def test_an_erased_message_is_on_no_disk(seq: int) -> None:
 
 
 def as_before(net: ClusterNet, server: str) -> None:
-    """End a server, and leave its stream on the disk as versions without shelves did: whole, in the log."""
+    """Stop a server, and store its whole stream in the log, as versions without a body store did."""
     group, node, disk = net.groups(STREAM)[server], net.nodes[server], net.disks[server]
     assert node.broker.jetstream is not None
     host = node.broker.jetstream.host_of(group.name)
@@ -238,8 +238,8 @@ def as_before(net: ClusterNet, server: str) -> None:
 
 @pytest.mark.req("CLU-REC-001", "STR-SEQ-004")
 @pytest.mark.parametrize("replicas", [1, 3])
-def test_a_stream_of_an_earlier_version_is_taken_over(replicas: int) -> None:
-    """Its messages go to the shelf, and the log has them no more; a second restart finds them there."""
+def test_stream_in_the_old_format_is_migrated_to_the_body_store(replicas: int) -> None:
+    """The messages move from the log to the body store, where a second restart finds them."""
     net, _ = filled(replicas=replicas)
     keepers = sorted(net.groups(STREAM))
     for name in keepers:
@@ -263,8 +263,8 @@ def test_a_stream_of_an_earlier_version_is_taken_over(replicas: int) -> None:
 
 @pytest.mark.req("CLU-REC-006", "CLU-PUB-006")
 @pytest.mark.parametrize("who", ["leader", "follower"])
-def test_no_entry_is_applied_to_what_a_disk_has_lost(who: str) -> None:
-    """A sum that is lost on one server is counted on by the others, and that one has the same once it is whole."""
+def test_counter_stays_correct_if_one_replica_has_corrupt_values(who: str) -> None:
+    """The other replicas keep incrementing a counter that one replica lost, and that replica matches after repair."""
     net = cluster(compact_entries=10)
     client = net.connect("n1")
     config = {"name": "S", "subjects": ["s.*"], "num_replicas": 3, "allow_msg_counter": True}

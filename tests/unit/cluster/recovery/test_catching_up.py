@@ -71,7 +71,7 @@ def test_a_download_that_secure_deletes_interrupt_keeps_its_progress() -> None:
 
 
 @pytest.mark.req("CLU-REC-001")
-def test_a_lost_part_is_requested_again() -> None:
+def test_lost_snapshot_chunk_is_requested_again() -> None:
     """The follower catches up although every third note is lost."""
     net, client = filled(600)
     late, count = stop_follower(net), [0]

@@ -1,4 +1,4 @@
-"""A stream that is deleted or moved while a server is down leaves that server's disk, however it hears of it."""
+"""A stream that is deleted or moved while a server is down is removed from its disk, however it learns of that."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def away_from_two_streams() -> tuple[ClusterNet, Client, str]:
 
 
 def outdate_the_log(net: ClusterNet, client: Client, away: str) -> None:
-    """Change the metadata so often that the server which is away needs a snapshot of them; then bring it back."""
+    """Change the metadata until the stopped server needs a snapshot, and then restart that server."""
     for number in range(40):
         client.api("STREAM.UPDATE.T", {"name": "T", "subjects": ["T"], "num_replicas": 3, "max_msgs": 5 + number})
     net.start(away)
@@ -36,8 +36,8 @@ def outdate_the_log(net: ClusterNet, client: Client, away: str) -> None:
 
 
 @pytest.mark.req("STR-DEL-001", "CLU-REC-001")
-def test_a_snapshot_of_the_metadata_tells_of_a_deletion() -> None:
-    """The server had the stream's creation in its log alone, and never applies that again."""
+def test_deletion_learned_from_a_metadata_snapshot_removes_the_files() -> None:
+    """The stream's creation was only in the server's log, and the server never applies that entry again."""
     net, client, away = away_from_two_streams()
     assert client.api("STREAM.DELETE.S")["success"]
     assert files(net, away, "S")
@@ -49,8 +49,8 @@ def test_a_snapshot_of_the_metadata_tells_of_a_deletion() -> None:
 
 
 @pytest.mark.req("STR-DEL-001", "CLU-REC-001")
-def test_a_replica_that_was_given_up_meanwhile_goes() -> None:
-    """The snapshot has the stream on other servers, and no entry says that this one has left."""
+def test_scale_down_learned_from_a_metadata_snapshot_removes_the_files() -> None:
+    """The snapshot assigns the stream to other servers, and no entry says that this server has left."""
     net, client, away = away_from_two_streams()
     client.api("STREAM.UPDATE.S", {"name": "S", "subjects": ["S"], "num_replicas": 1})
     net.run(20 * SECOND)

@@ -1,4 +1,4 @@
-"""A server leaves a stream, forgets it and comes back: nobody takes what it has forgotten for what never was."""
+"""A server that leaves a stream, deletes its replica and rejoins must not cause the loss of acknowledged data."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def update(client: Client, **config: object) -> None:
 
 
 def settle(net: ClusterNet, client: Client) -> None:
-    """Let time pass until the stream is where it shall be."""
+    """Advance time until the stream's replicas are on their assigned servers."""
     for _ in range(30):
         net.run(SECOND)
         info = client.api("STREAM.INFO.S", timeout=SECOND)
@@ -41,7 +41,7 @@ def compact(net: ClusterNet, client: Client, name: str) -> None:
 
 
 def deaf(name: str, part: str, but: str = "") -> Loses:
-    """Cut a server off from the others in one group, ``but`` one of them."""
+    """Drop one group's messages between the server ``name`` and all other servers except ``but``."""
 
     def loses(source: str, target: str, message: PeerMessage) -> bool:
         ends = {source, target}
@@ -52,8 +52,8 @@ def deaf(name: str, part: str, but: str = "") -> Loses:
 
 @pytest.mark.req("CLU-CHG-005", "CLU-PUB-004")
 @pytest.mark.parametrize("has_died", [False, True])
-def test_who_comes_back_elects_nobody_who_lacks_what_it_has_forgotten(*, has_died: bool) -> None:
-    """Who keeps a stream again has no vote before it has heard from the leader, even if it died as it began."""
+def test_rejoined_server_does_not_elect_a_stale_replica(*, has_died: bool) -> None:
+    """A rejoining server cannot vote until it hears from the leader, even if it crashed while rejoining."""
     net = cluster(size=4)
     client = net.connect("n1")
     update(client, num_replicas=3)
@@ -74,10 +74,10 @@ def test_who_comes_back_elects_nobody_who_lacks_what_it_has_forgotten(*, has_die
 
 @pytest.mark.req("CLU-CHG-003", "CLU-PUB-001")
 @pytest.mark.parametrize("is_damaged", [False, True])
-def test_who_reads_of_a_stream_that_has_moved_away_does_not_lead_it(*, is_damaged: bool) -> None:
-    """A server whose metadata begin before a stream left it acknowledges nothing that others do not have.
+def test_server_with_stale_metadata_does_not_lead_a_moved_stream(*, is_damaged: bool) -> None:
+    """A server whose metadata predates a stream's move acknowledges nothing that the new replicas lack.
 
-    So it is, too, where its note of that is damaged.
+    This also holds if the server's record of the move is corrupt.
     """
     net = cluster(compact_entries=6, tags={"n1": ["a"], "n2": ["b"]})
     net.crown("n2")
@@ -98,8 +98,8 @@ def test_who_reads_of_a_stream_that_has_moved_away_does_not_lead_it(*, is_damage
 
 
 @pytest.mark.req("CLU-CHG-005", "CLU-REC-001")
-def test_who_reads_late_that_it_left_removes_nothing() -> None:
-    """A server that keeps a stream again, and hears only then that it had left, has all that it acknowledged."""
+def test_late_removal_entry_does_not_delete_a_rejoined_replica() -> None:
+    """A server that rejoins a stream and only then learns of its earlier removal keeps all that it acknowledged."""
     net = cluster(size=4, compact_entries=8)
     net.crown("n2")
     client = net.connect("n2")
@@ -122,8 +122,8 @@ def test_who_reads_late_that_it_left_removes_nothing() -> None:
 
 
 @pytest.mark.req("STR-DEL-001", "CLU-REC-001")
-def test_nothing_is_left_of_a_stream_that_was_deleted_meanwhile() -> None:
-    """A server that had left a stream, and kept it again, removes its files when it hears that there is none."""
+def test_rejoined_replica_of_a_stream_deleted_offline_is_removed() -> None:
+    """A server that left and rejoined a stream removes its files when it learns that the stream was deleted."""
     net = cluster(compact_entries=7, retain_entries=0)
     net.crown("n2")
     client = net.connect("n2")
@@ -143,8 +143,8 @@ def test_nothing_is_left_of_a_stream_that_was_deleted_meanwhile() -> None:
 
 
 @pytest.mark.req("CLU-CHG-005", "CLU-PUB-004")
-def test_who_comes_back_believes_no_leader_of_an_earlier_term() -> None:
-    """A leader that was cut off meanwhile gets no majority by a server that has forgotten it."""
+def test_rejoined_server_gives_no_quorum_to_a_stale_leader() -> None:
+    """A partitioned leader of an earlier term cannot form a quorum with a server that has deleted its Raft state."""
     net = cluster(haste=4)
     client = net.connect("n2")
     update(client, num_replicas=3)
@@ -167,8 +167,8 @@ def test_who_comes_back_believes_no_leader_of_an_earlier_term() -> None:
 
 
 @pytest.mark.req("CLU-CHG-005", "CLU-REC-001")
-def test_who_joins_has_no_say_before_it_knows_for_whom_it_may_vote() -> None:
-    """A server that lacks the end of the log is no member yet: else the two would have no leader after a restart."""
+def test_new_replica_is_not_a_voter_until_it_has_caught_up() -> None:
+    """A server that lacks the end of the log is not a voter yet, or the pair could elect no leader after a restart."""
     net = cluster()
     client = net.connect("n1")
     update(client, num_replicas=1)
@@ -177,7 +177,7 @@ def test_who_joins_has_no_say_before_it_knows_for_whom_it_may_vote() -> None:
     old = net.leader(STREAM)
 
     def is_late(_source: str, _target: str, message: PeerMessage) -> bool:
-        """Tell whether the message would bring more than the first batch to who joins."""
+        """Return whether the message carries a batch after the first to the joining server."""
         append = message.message if isinstance(message, GroupMessage) and STREAM in message.group else None
         return isinstance(append, AppendEntries) and len(append.entries) > 1 and append.prev_index > 0
 
@@ -195,10 +195,10 @@ def test_who_joins_has_no_say_before_it_knows_for_whom_it_may_vote() -> None:
 
 @pytest.mark.req("CLU-CHG-005", "CLU-REC-001")
 @pytest.mark.parametrize("count", [5, 60])
-def test_who_reads_again_that_it_left_removes_nothing(count: int) -> None:
-    """After a restart a server has all that it acknowledged, though the metadata lead over a time without it.
+def test_replayed_removal_entry_does_not_delete_a_rejoined_replica(count: int) -> None:
+    """After a restart, a server keeps all that it acknowledged, although the metadata replays its earlier removal.
 
-    Whether that is so is in its log, or with many messages in the state that the log begins with.
+    The evidence that it rejoined is in its log or, with many messages, in the snapshot that precedes the log.
     """
     net = cluster(compact_entries=20)
     net.crown("n2")
@@ -222,8 +222,8 @@ def test_who_reads_again_that_it_left_removes_nothing(count: int) -> None:
 
 @pytest.mark.req("CLU-REC-001")
 @pytest.mark.parametrize("replicas", [1, 3])
-def test_a_server_starts_that_cannot_tell_since_when_it_keeps_a_stream(replicas: int) -> None:
-    """A damaged number beside the log of a group costs neither the server nor a message."""
+def test_corrupt_since_file_does_not_block_startup_or_lose_messages(replicas: int) -> None:
+    """A corrupt ``since`` file beside a group's log neither stops the server nor loses a message."""
     net = cluster()
     client = net.connect("n1")
     update(client, num_replicas=replicas)

@@ -1,4 +1,4 @@
-"""Servers are emptied and removed while others come and change: what was told to go is gone, and stays away."""
+"""Server evacuation and removal take effect, and stay in effect, while other changes are in progress."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from tests.unit.cluster.test_operations import SECURITY, STREAM, create, hurry
 
 
 @pytest.mark.req("CLU-MET-007")
-def test_a_leader_removes_itself() -> None:
-    """Who asks for the removal of the server that leads the others is answered, as for any other."""
+def test_meta_leader_can_remove_itself() -> None:
+    """A request to remove the meta leader is answered like a request to remove any other server."""
     net = cluster(security=SECURITY)
     gone = net.leader()
     assert net.connect(gone, "s").api("SERVER.REMOVE", {"peer": gone})["success"]
@@ -21,7 +21,7 @@ def test_a_leader_removes_itself() -> None:
 
 @pytest.mark.req("CLU-CHG-007")
 def test_a_server_is_evacuated_while_its_stream_changes() -> None:
-    """A server is emptied although an update of its stream is still to be decided."""
+    """A server is evacuated although an update of its stream is not yet committed."""
     net = cluster(size=4, security=SECURITY)
     client, admin = net.connect(net.leader(), "a"), net.connect(net.leader(), "s")
     create(client, num_replicas=3)
@@ -34,8 +34,8 @@ def test_a_server_is_evacuated_while_its_stream_changes() -> None:
 
 
 @pytest.mark.req("CLU-CHG-007")
-def test_two_servers_are_evacuated_in_one_breath() -> None:
-    """What leaves one server for another does not go back there when the next one is emptied."""
+def test_two_servers_can_be_evacuated_concurrently() -> None:
+    """A replica that leaves the first server does not move back when the second server is evacuated."""
     net = cluster(size=5, security=SECURITY)
     client, admin = net.connect(net.leader(), "a"), net.connect(net.leader(), "s")
     create(client, num_replicas=3)
@@ -48,7 +48,7 @@ def test_two_servers_are_evacuated_in_one_breath() -> None:
 
 @pytest.mark.req("CLU-CHG-007", "CLU-MET-009")
 def test_a_stream_does_not_return_to_an_evacuated_server() -> None:
-    """Of a stream that has too few replicas the next one is made by the server that joins, not by one it left."""
+    """A stream that is short of replicas gets its next one on a joining server, not on the evacuated server."""
     net = cluster(size=4, security=SECURITY)
     client, admin, late = net.connect(net.leader(), "a"), net.connect(net.leader(), "s"), net.followers()[-1]
     net.kill(late)

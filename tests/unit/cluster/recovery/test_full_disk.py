@@ -1,4 +1,4 @@
-"""A server whose disk refuses a write serves no streams any more; the others do, and have all that was acknowledged."""
+"""A server whose disk fails a write stops serving streams. The others continue with all acknowledged messages."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.support.failing_disk import FailingDisk
 
 FULL: Final = "n1"
 HASTE: Final = 2 * SECOND
-"""Sooner than anybody would miss a leader's heartbeat."""
+"""A timeout that is shorter than the time it takes to miss a leader's heartbeat."""
 
 
 def cramped() -> tuple[ClusterNet, FailingDisk]:
@@ -29,7 +29,7 @@ def cramped() -> tuple[ClusterNet, FailingDisk]:
 
 
 def lead(net: ClusterNet, client: Client) -> int:
-    """Create streams until the server with the cramped disk leads one with three replicas; return its number."""
+    """Create streams with three replicas until the server ``FULL`` leads one, and return that stream's number."""
     for number in range(30):
         client.api(f"STREAM.CREATE.S{number}", {"name": f"S{number}", "subjects": [f"s{number}"], "num_replicas": 3})
         if net.leader(f"/S{number}-") == FULL:
@@ -39,8 +39,8 @@ def lead(net: ClusterNet, client: Client) -> int:
 
 @pytest.mark.req("CLU-REC-006")
 @pytest.mark.parametrize("left", range(0, 14, 2))
-def test_a_full_disk_ends_jetstream_on_one_server(left: int) -> None:
-    """Whichever write is refused: others lead at once, answer everything, and place new streams on one another."""
+def test_failed_write_disables_jetstream_on_that_server_only(left: int) -> None:
+    """Whichever write fails, the other servers take over at once, answer all requests and get all new streams."""
     net, disk = cramped()
     client = net.connect("n2")
     number = lead(net, client)
@@ -59,7 +59,7 @@ def test_a_full_disk_ends_jetstream_on_one_server(left: int) -> None:
     for each in range(4):
         created = client.api(f"STREAM.CREATE.N{each}", {"name": f"N{each}", "subjects": [f"n{each}"]}, timeout=HASTE)
         assert created["cluster"]["leader"] != FULL
-    net.run(12 * SECOND)  # by then a server that is cut off says that there is no leader
+    net.run(12 * SECOND)  # by then, an isolated server would report that there is no leader
     elsewhere = net.connect(FULL)
     assert elsewhere.api("STREAM.NAMES", timeout=HASTE)["total"] == client.api("STREAM.NAMES")["total"]
 
@@ -75,8 +75,8 @@ def test_a_full_disk_ends_jetstream_on_one_server(left: int) -> None:
 
 
 @pytest.mark.req("CLU-REC-006")
-def test_a_sync_that_fails_ends_jetstream_on_one_server() -> None:
-    """What is not durable on one server is acknowledged by the others, and that one says why it serves no streams."""
+def test_failed_fsync_disables_jetstream_on_that_server_only() -> None:
+    """The other servers keep acknowledging messages, and the failed server logs why it serves no streams."""
     net, _ = cramped()
     client = net.connect("n2")
     number = lead(net, client)

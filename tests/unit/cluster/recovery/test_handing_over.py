@@ -1,4 +1,4 @@
-"""A leader that was to hand over, and did not: it begins anew, and what it had proposed before is history to it."""
+"""Leader transfers. After a failed transfer, the leader starts afresh and treats its earlier proposals as old."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def net() -> ClusterNet:
 
 
 def hand_over_in_vain(net: ClusterNet, client: Client) -> None:
-    """Let the stream's leader, whose followers hear nothing of it, be asked to hand over; return when it gave up."""
+    """Ask the stream's leader to step down while its followers cannot hear it, and wait until it gives up."""
     assert client.api("STREAM.LEADER.STEPDOWN.S")["success"]
     net.run(PAUSE_TIMEOUT + TURN)
 
@@ -40,10 +40,11 @@ def pull(client: Client, batch: int) -> None:
 
 
 @pytest.mark.req("CLU-CON-001", "CLU-CON-002")
-def test_an_old_delivery_is_not_taken_for_a_new_one(net: ClusterNet) -> None:
-    """What was to be delivered before a transfer in vain comes again after its ack wait; others are not held up.
+def test_delivery_from_before_a_failed_stepdown_is_redelivered(net: ClusterNet) -> None:
+    """Deliveries proposed before a failed transfer are redelivered after the ack wait, and block no others.
 
-    Found by simulation: the old delivery was committed while a new one was under way, and the server ended.
+    The simulator found this case: the old delivery was committed while a new one was in flight, which crashed the
+    server.
     """
     leader = net.leader(STREAM)
     client = net.connect(leader)
@@ -57,7 +58,7 @@ def test_an_old_delivery_is_not_taken_for_a_new_one(net: ClusterNet) -> None:
     hand_over_in_vain(net, client)
     pull(client, 1)
     net.run(TURN)
-    client.take()  # that the leadership changed
+    client.take()  # discards the leadership change status
     net.loses = lambda _source, _target, _message: False
     net.run(2 * SECOND)
     assert net.leader(STREAM) == leader
@@ -73,8 +74,8 @@ def test_an_old_delivery_is_not_taken_for_a_new_one(net: ClusterNet) -> None:
 
 
 @pytest.mark.req("CLU-CHG-006")
-def test_who_has_just_ceased_to_lead_hands_nothing_over(net: ClusterNet) -> None:
-    """The request comes together with the news that there is a later term: it is refused, and can be repeated."""
+def test_stepdown_request_to_a_just_deposed_leader_is_rejected(net: ClusterNet) -> None:
+    """A request that arrives together with a higher term is rejected, and a retry succeeds."""
     leader, other = net.leader(STREAM), net.followers(STREAM)[0]
     group = net.groups(STREAM)[leader]
     client = net.connect(other)
@@ -100,8 +101,8 @@ def test_who_has_just_ceased_to_lead_hands_nothing_over(net: ClusterNet) -> None
 
 @pytest.mark.req("CLU-CHG-006", "CLU-REC-005", "CLU-PUB-001")
 @pytest.mark.parametrize("retires", [False, True])
-def test_who_has_published_hears_of_it_although_the_leader_changes(net: ClusterNet, *, retires: bool) -> None:
-    """What is under way when a leader hands over, as asked or because it retires, is stored and acknowledged."""
+def test_in_flight_publishes_are_acked_across_a_leader_transfer(net: ClusterNet, *, retires: bool) -> None:
+    """Publishes in flight are stored and acknowledged when the leader steps down on request or retires."""
     leader = net.leader(STREAM)
     client = net.connect(leader)
     asked = [client.ask("s") for _ in range(20)]
@@ -115,8 +116,8 @@ def test_who_has_published_hears_of_it_although_the_leader_changes(net: ClusterN
 
 
 @pytest.mark.req("EVT-MON-014")
-def test_monitoring_says_who_is_away(net: ClusterNet) -> None:
-    """A server that is gone is not shown as one that is up to date."""
+def test_jsz_shows_a_stopped_server_as_offline(net: ClusterNet) -> None:
+    """A stopped server is shown as offline and not current."""
     away = net.followers()[0]
     net.kill(away)
     net.run(8 * SECOND)

@@ -1,4 +1,4 @@
-"""A server of a cluster starts, whatever it may not or cannot read of a stream."""
+"""A clustered server starts even if a stream's files are inaccessible or unreadable."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ OFFLINE = "stream is offline: its files may not be read and written"
 
 
 def filled(replicas: int) -> tuple[ClusterNet, Client, str]:
-    """Return a cluster of which one server, that did not lead, is started again and may not read the stream's files."""
+    """Return a cluster in which one server, a follower if there is one, restarts without access to S's files."""
     net = cluster()
     client = net.connect("n1")
     client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": replicas})
@@ -37,8 +37,8 @@ def filled(replicas: int) -> tuple[ClusterNet, Client, str]:
 
 
 @pytest.mark.req("CLU-REC-006", "EVT-MON-007")
-def test_others_serve_what_one_may_not_read() -> None:
-    """The server says so, serves all else, and catches up when it is started with the files there."""
+def test_stream_stays_available_if_one_replica_is_inaccessible() -> None:
+    """The server logs an error, serves its other streams, and catches up after a restart with access to the files."""
     net, client, hidden = filled(3)
     (line,) = [line.text for who, line in net.lines if who == hidden and line.level is Level.ERROR]
     assert line.startswith("JetStream stream '$G > S' is offline on this server because its files are unusable: ")
@@ -59,8 +59,8 @@ def test_others_serve_what_one_may_not_read() -> None:
 
 @pytest.mark.req("CLU-REC-001", "CLU-REC-006")
 @pytest.mark.parametrize("file", ["log", "ballot.a", "since", "shelf/", "past/"])
-def test_others_heal_what_a_disk_cannot_read(file: str) -> None:
-    """A bad sector is damage like any other: the server starts, says so, and gets from the others what it lacks."""
+def test_replica_with_an_unreadable_file_is_repaired_by_peers(file: str) -> None:
+    """A bad sector is handled like other corruption: the server starts, logs it and recovers from its peers."""
     net = cluster(compact_entries=10)
     client = net.connect("n1")
     client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3})
@@ -82,8 +82,8 @@ def test_others_heal_what_a_disk_cannot_read(file: str) -> None:
 
 
 @pytest.mark.req("CLU-REC-006", "STR-INF-015")
-def test_an_only_copy_that_may_not_be_read_is_offline() -> None:
-    """Whoever asks is told why, and the others are served."""
+def test_inaccessible_single_replica_stream_is_reported_offline() -> None:
+    """Requests for the stream get the reason, and other streams are still served."""
     _, client, _ = filled(1)
     assert client.api("STREAM.INFO.S")["error"]["description"] == OFFLINE
     assert client.api("STREAM.INFO.T")["state"]["messages"] == 0
@@ -92,8 +92,8 @@ def test_an_only_copy_that_may_not_be_read_is_offline() -> None:
 @pytest.mark.req("CLU-REC-006", "STR-DEL-001")
 @pytest.mark.parametrize("leads", [False, True])
 @pytest.mark.parametrize("replicas", [1, 3])
-def test_a_stream_that_one_may_not_read_can_be_deleted(replicas: int, *, leads: bool) -> None:
-    """Its files stay where they cannot be removed, and a stream of the same name begins anew, whoever leads."""
+def test_stream_with_inaccessible_files_can_be_deleted(replicas: int, *, leads: bool) -> None:
+    """Files that cannot be removed remain, and a new stream of the same name starts empty under any meta leader."""
     net, client, hidden = filled(replicas)
     successor = hidden if leads else next(name for name in net.names if name != hidden)
     if net.leader() != successor:

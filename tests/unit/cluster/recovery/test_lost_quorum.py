@@ -1,4 +1,4 @@
-"""What a cluster still answers when most of the servers of a stream are gone, or all of them."""
+"""What a cluster still answers when most or all of a stream's servers are down."""
 
 from __future__ import annotations
 
@@ -35,8 +35,8 @@ def _health(node: Node, now: int) -> tuple[int, Any]:
 
 
 @pytest.mark.req("CLU-INF-001", "CLU-PLC-005")
-def test_where_a_stream_is_kept_is_shown() -> None:
-    """Info tells who leads since when and who else keeps it; of a stream with one replica just its server."""
+def test_stream_info_shows_the_leader_and_replicas() -> None:
+    """Stream info shows the leader, since when it leads and the other replicas, or only the server of an R1 stream."""
     net = cluster()
     client = net.connect("n1")
     _create(client, num_replicas=3)
@@ -62,8 +62,8 @@ def test_where_a_stream_is_kept_is_shown() -> None:
 
 @pytest.mark.req("CLU-INF-002", "CLU-RD-002", "CLU-RD-003", "CLU-REC-004")
 @pytest.mark.parametrize("with_leader", [True, False], ids=["leader", "follower"])
-def test_a_stream_without_a_quorum_is_shown(with_leader: bool) -> None:  # noqa: FBT001 - a parameter of pytest
-    """Who is left shows the stream without a leader, reads from it directly, and says that all else is unavailable."""
+def test_leaderless_stream_serves_direct_gets(with_leader: bool) -> None:  # noqa: FBT001 - a parameter of pytest
+    """The surviving replica reports no leader, serves direct gets, and answers other requests as unavailable."""
     net = cluster()
     _create(net.connect("n1"), num_replicas=3)
     net.run(SECOND)
@@ -91,8 +91,8 @@ def test_a_stream_without_a_quorum_is_shown(with_leader: bool) -> None:  # noqa:
 
 
 @pytest.mark.req("CLU-REC-003")
-def test_the_operator_reads_of_a_lost_quorum_once() -> None:
-    """Who leads a stream is in the log of that server; whoever is left without the others warns, once."""
+def test_lost_quorum_is_logged_once() -> None:
+    """A new stream leader logs its election, and a server that is left without a quorum logs one warning."""
     net = cluster()
     _create(net.connect("n1"), num_replicas=3)
     _create(net.connect("n1"), "O", num_replicas=1)
@@ -106,8 +106,8 @@ def test_the_operator_reads_of_a_lost_quorum_once() -> None:
 
 
 @pytest.mark.req("CLU-REC-002", "CLU-RD-003", "CLU-REC-004")
-def test_a_quorum_that_is_back_leads_again() -> None:
-    """One more server is enough for a leader within two elections; then each request has one answer again."""
+def test_stream_elects_a_leader_when_its_quorum_returns() -> None:
+    """One returning server gives a leader within two elections, and each request then gets exactly one response."""
     net = cluster()
     _create(net.connect("n1"), num_replicas=3)
     client = net.connect(net.strand(STREAM, with_leader=False))
@@ -130,7 +130,7 @@ def test_a_quorum_that_is_back_leads_again() -> None:
 
 @pytest.mark.req("CLU-RD-004", "CLU-PLC-004", "ERR-10118", "ERR-10119", "ERR-10023")
 def test_a_stream_whose_servers_are_gone_is_offline() -> None:
-    """Others say that a stream is offline whose only server is gone, that its consumers are, and make none for it."""
+    """If a stream's only server is down, the stream and its consumers are offline, and no consumer can be created."""
     net = cluster()
     _create(net.connect("n1"), num_replicas=1)
     (home,) = net.groups(STREAM)

@@ -1,4 +1,4 @@
-"""Servers that meet, and servers that are gone, as the embedder tells of them."""
+"""How a server reacts when the embedder reports that a peer has connected or disconnected."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.support.cluster_net import LATENCY, cluster
 
 @pytest.mark.req("CLU-PUB-004")
 def test_a_leader_that_is_gone_is_replaced_at_once() -> None:
-    """Who is told that the leader's connection broke does not wait for its heartbeats."""
+    """Followers that are notified of the leader's broken connection do not wait for the heartbeat timeout."""
     net = cluster()
     gone = net.leader()
     net.kill(gone)
@@ -21,8 +21,8 @@ def test_a_leader_that_is_gone_is_replaced_at_once() -> None:
     assert net.run_until(lambda: net.leader() not in ("", gone), SECOND)
 
 
-def test_a_rumour_of_its_end_does_not_depose_a_leader() -> None:
-    """One server that lost its connection to the leader changes nothing while the others hear from it."""
+def test_one_lost_route_to_the_leader_does_not_depose_it() -> None:
+    """One server's lost connection to the leader changes nothing while the others still hear from the leader."""
     net = cluster()
     leader = net.leader()
     net.step(net.followers()[0], PeerLost(ServerId(leader)))
@@ -30,8 +30,8 @@ def test_a_rumour_of_its_end_does_not_depose_a_leader() -> None:
     assert net.leader() == leader
 
 
-def test_a_new_link_begins_with_the_whole_interest() -> None:
-    """Nothing overtakes the interest on a new link: whoever is asked over it can answer at once."""
+def test_new_route_starts_with_an_interest_snapshot() -> None:
+    """The interest snapshot is the first message on a new route, so a request over it can be answered at once."""
     net = cluster()
     asking, serving = net.connect("n1"), net.connect("n2")
     serving.sub("service")

@@ -1,4 +1,4 @@
-"""Servers that are gone for good, and took a majority with them: an operator says so, and the others go on."""
+"""After a majority is permanently lost, an operator can override the quorum so that the other servers continue."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def tenants(size: int) -> ClusterNet:
 
 
 def quorum_override(admin: Client, body: object = None) -> str:
-    """Ask for a rescue; return why not, or what was changed."""
+    """Send a rescue request, and return the error or the change of the quorum."""
     answer = admin.api("META.RESCUE", body)
     assert (answer["server"], answer["server_id"]) == ("n1", "n1")
     if "error" in answer:
@@ -31,8 +31,8 @@ def quorum_override(admin: Client, body: object = None) -> str:
 
 
 @pytest.mark.req("CLU-MET-010", "ERR-10224", "EVT-ADV-016")
-def test_one_server_of_three_goes_on_alone() -> None:
-    """With the quorum lowered it leads; once the others are removed, its streams go on, with all they had."""
+def test_meta_rescue_lets_one_server_of_three_continue() -> None:
+    """With a lowered quorum, the survivor leads. After the others are removed, its streams continue intact."""
     net = tenants(3)
     admin, client = net.connect("n1", "s"), net.connect("n1", "a")
     client.api("STREAM.CREATE.S", {"name": "S", "num_replicas": 3})
@@ -70,8 +70,8 @@ def test_one_server_of_three_goes_on_alone() -> None:
 
 
 @pytest.mark.req("CLU-MET-010")
-def test_a_rescue_ends() -> None:
-    """Who was not removed within five minutes counts again, and nobody leads without them."""
+def test_meta_rescue_expires_after_five_minutes() -> None:
+    """Servers that are not removed within five minutes count towards the quorum again, so the leader steps down."""
     net = tenants(3)
     admin = net.connect("n1", "s")
     net.kill("n2")
@@ -85,8 +85,8 @@ def test_a_rescue_ends() -> None:
 
 
 @pytest.mark.req("CLU-MET-007")
-def test_a_stream_outlives_the_removal_of_its_majority() -> None:
-    """Where the cluster has a quorum and a stream has none, removing its dead servers is enough."""
+def test_stream_recovers_after_its_dead_majority_is_removed() -> None:
+    """If the cluster has a quorum but a stream does not, removing the stream's dead servers is enough."""
     net = tenants(5)
     admin, client = net.connect("n1", "s"), net.connect("n1", "a")
     placement = {"name": "S", "num_replicas": 3}

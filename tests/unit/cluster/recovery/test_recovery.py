@@ -1,4 +1,4 @@
-"""What comes back: servers that restart, that lag, that were wiped, and whose disks were damaged."""
+"""Recovery of servers that restart, lag behind, are wiped or have corrupt disks."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def publish(client: Client, count: int) -> None:
 
 
 def living(net: ClusterNet) -> Client:
-    """Return a client of the first living server, once the stream has a leader that everybody knows."""
+    """Return a client of the first running server, once all servers know the stream's leader."""
     net.elect()
     net.elect(STREAM)
     net.run(2 * SECOND)
@@ -48,7 +48,7 @@ def living(net: ClusterNet) -> Client:
 
 
 def agree(net: ClusterNet, stream: str = "S") -> None:
-    """Let the cluster come to rest, and assert that all is in order and all replicas are equal."""
+    """Let the cluster settle, and assert that its invariants hold and that all replicas are equal."""
     net.run(4 * SECOND)
     net.check()
     assert len(net.digests(stream)) == 3
@@ -56,7 +56,7 @@ def agree(net: ClusterNet, stream: str = "S") -> None:
 
 
 def spare(net: ClusterNet) -> str:
-    """Return a follower of the stream that clients are not connected to, one that does not lead the meta group."""
+    """Return a follower of the stream that has no clients and is not the meta leader."""
     while net.leader() != "n1" and len(set(net.followers(STREAM)) - {"n1", net.leader()}) == 0:
         meta = net.groups(META)[net.leader()]
         meta.raft.step_down(net.now)
@@ -81,8 +81,8 @@ def state(client: Client) -> Any:  # noqa: ANN401 - JSON
 
 
 @pytest.mark.req("CLU-REC-001", "STR-SEQ-001")
-def test_a_cluster_that_restarts_has_everything_it_had() -> None:
-    """Streams, messages, consumers and their places, and known message IDs survive a restart of all servers."""
+def test_full_cluster_restart_preserves_streams_and_consumers() -> None:
+    """Streams, messages, consumers, their positions and known message IDs survive a restart of all servers."""
     net = cluster()
     client = fill(net, 6)
     client.store("s", b"id", msg_id="known")
@@ -107,8 +107,8 @@ def test_a_cluster_that_restarts_has_everything_it_had() -> None:
     assert before != net.digests("S")
 
 
-def test_nobody_is_told_of_old_deeds_after_a_restart() -> None:
-    """A restarted cluster reports no creation or change again, and answers nobody who asked before."""
+def test_restart_does_not_repeat_old_advisories() -> None:
+    """A restarted cluster does not announce earlier creations or updates again, or answer earlier requests."""
     net = cluster()
     client = fill(net, 1)
     client.api("STREAM.UPDATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3, "max_msgs": 9})
@@ -126,7 +126,7 @@ def test_nobody_is_told_of_old_deeds_after_a_restart() -> None:
     net.run(SECOND)
 
     advisories = [json.loads(message.payload) for message in listener.messages if b"ADV" in message.subject]
-    assert [each for each in advisories if "action" in each] == []  # who leads now is news, and is told
+    assert [each for each in advisories if "action" in each] == []  # the new leader's election is announced
     assert state(client)["messages"] == 2
     agree(net)
 
@@ -148,7 +148,7 @@ def test_a_server_that_was_away_catches_up_from_the_log() -> None:
 @pytest.mark.req("CLU-REC-001")
 @pytest.mark.parametrize("wiped", [False, True], ids=["lagging", "wiped"])
 def test_a_server_far_behind_gets_a_snapshot(wiped: bool) -> None:  # noqa: FBT001 - a parameter
-    """A follower that lacks entries which nobody has any more is given the state itself, and equals the others."""
+    """A follower that needs compacted entries receives a snapshot, and then matches the other replicas."""
     net = cluster(compact_entries=10, retain_entries=4)
     client = fill(net, 15)
     away = spare(net)
@@ -169,8 +169,8 @@ def test_a_server_far_behind_gets_a_snapshot(wiped: bool) -> None:  # noqa: FBT0
 
 
 @pytest.mark.req("CLU-REC-001", "CLU-REC-004")
-def test_a_stream_whose_leader_is_lost_during_a_refill_goes_on() -> None:
-    """While a wiped server is filled it says that it is not current; where its leader ends, the third one leads."""
+def test_stream_survives_leader_loss_while_a_wiped_replica_catches_up() -> None:
+    """A wiped server reports that it is not current while it catches up. If the leader dies, the third one leads."""
     net = cluster()
     fill(net, 300)
     leader, away = net.leader(STREAM), spare(net)
@@ -196,7 +196,7 @@ def _health(net: ClusterNet, server: str) -> tuple[int, str]:
 
 @pytest.mark.req("CLU-REC-001")
 def test_the_metadata_is_caught_up_by_a_snapshot() -> None:
-    """A server that missed creations, changes and deletions beyond the log ends with exactly the streams there are."""
+    """A server that missed compacted creations, updates and deletions ends up with exactly the existing streams."""
     net = cluster(compact_entries=6, retain_entries=2)
     client = fill(net, 3)
     away = spare(net)
@@ -226,8 +226,8 @@ def test_the_metadata_is_caught_up_by_a_snapshot() -> None:
         agree(net, stream)
 
 
-def test_a_log_is_kept_short() -> None:
-    """However much is published, a log holds at most so many entries before a snapshot takes their place."""
+def test_compaction_bounds_the_log_length() -> None:
+    """However much is published, a snapshot replaces a log's entries once they reach the compaction threshold."""
     net = cluster(compact_entries=20, retain_entries=5)
     client = fill(net, 0, max_msgs=3)
     publish(client, 300)
@@ -237,8 +237,8 @@ def test_a_log_is_kept_short() -> None:
     assert max(sizes) < 10_000
 
 
-def test_a_restart_from_a_snapshot_has_everything() -> None:
-    """Servers that restart on snapshots, of the metadata too, go on as if they had the whole log."""
+def test_restart_from_snapshots_preserves_streams_and_messages() -> None:
+    """Servers that restart from stream and metadata snapshots continue as if they had the whole log."""
     net = cluster(compact_entries=5, retain_entries=0)
     client = fill(net, 33)
     for number in range(8):
@@ -255,8 +255,8 @@ def test_a_restart_from_a_snapshot_has_everything() -> None:
 
 
 @pytest.mark.req("CLU-REC-001")
-def test_a_damaged_log_has_no_vote_until_it_is_healed() -> None:
-    """A server whose log was damaged says so and votes for nobody, and has a vote again when it is whole."""
+def test_server_with_a_corrupt_log_does_not_vote_until_repaired() -> None:
+    """A server with a corrupt log logs an error and grants no votes until the log is repaired."""
     net = cluster()
     fill(net, 8)
     net.run(2 * SECOND)
@@ -296,13 +296,13 @@ def test_a_damaged_log_has_no_vote_until_it_is_healed() -> None:
 
 
 @pytest.mark.req("CLU-PUB-004", "CLU-REC-001")
-def test_a_new_stream_outlives_damage_beside_a_server_that_has_stored_nothing_of_it() -> None:
-    """One log is lost, and another server was restarted before it had stored anything: the stream has a leader again.
+def test_new_stream_survives_one_corrupt_log_and_one_empty_log() -> None:
+    """A stream elects a leader after one log is corrupted and another server restarts with nothing stored.
 
-    Found by exploring whether groups come back.
+    An exploration of whether groups recover found this case.
     """
     net = cluster()
-    net.run(10 * SECOND)  # whether a stream is new is known by the clock, which may be a little wrong
+    net.run(10 * SECOND)  # the clock decides whether a stream is new, and it may be slightly off
     young, hurt = net.followers()
     net.loses = lambda _source, target, message: (
         target == young and isinstance(message, GroupMessage) and message.group != META
@@ -319,7 +319,8 @@ def test_a_new_stream_outlives_damage_beside_a_server_that_has_stored_nothing_of
     data[len(data) // 2] ^= 0x10
     net.disks[hurt].replace(f"{name}/log", bytes(data))
 
-    # It hears once that its group has a log, from a leader that then steps down, because of the one without a log.
+    # The empty server hears once that its group has a log. The leader that tells it then steps down because of the
+    # server that lost its log.
     net.loses = lambda source, _target, message: (
         source == young and isinstance(message, GroupMessage) and message.group != META
     )
@@ -328,7 +329,7 @@ def test_a_new_stream_outlives_damage_beside_a_server_that_has_stored_nothing_of
     assert net.groups(STREAM)[young].raft.last_index == 0
     net.loses = lambda _source, _target, _message: False
 
-    net.run(20 * SECOND)  # only the leader of another term can heal it
+    net.run(20 * SECOND)  # only a leader of a later term can repair it
     client = living(net)
     publish(client, 1)
     assert state(client)["messages"] == 4
@@ -336,10 +337,10 @@ def test_a_new_stream_outlives_damage_beside_a_server_that_has_stored_nothing_of
 
 
 @pytest.mark.req("CLU-REC-001")
-def test_a_log_that_was_emptied_is_damage() -> None:
-    """A server that finds its log empty says what is missing, starts, and is healed; nothing speaks of keys.
+def test_emptied_log_is_reported_as_missing_and_repaired() -> None:
+    """A server with an emptied log reports the missing file instead of a key problem, starts and is repaired.
 
-    Found by ``silent_corruption`` with seed 9, where a log became a snapshot every 30 entries.
+    ``silent_corruption`` with seed 9 found this case, with logs that were compacted every 30 entries.
     """
     net = cluster()
     fill(net, 8)
@@ -349,7 +350,7 @@ def test_a_log_that_was_emptied_is_damage() -> None:
     net.disks[hurt].truncate(f"{name}/log", 0)
     net.start(hurt)
 
-    net.run(20 * SECOND)  # only the leader of another term can heal it
+    net.run(20 * SECOND)  # only a leader of a later term can repair it
     living(net)
     agree(net)
     (line,) = [line for server, line in net.lines if server == hurt and line.level is Level.ERROR]
@@ -357,8 +358,8 @@ def test_a_log_that_was_emptied_is_damage() -> None:
 
 
 @pytest.mark.req("CLU-REC-001")
-def test_a_leader_whose_snapshot_is_damaged_makes_another() -> None:
-    """A follower that needs the snapshot gets what the leader knows, and the leader's disk has it again."""
+def test_leader_replaces_its_corrupt_snapshot_for_a_follower() -> None:
+    """A follower that needs the snapshot gets the leader's current state, and the leader's disk is repaired."""
     net = cluster(compact_entries=20, retain_entries=5)
     client = fill(net, 10)
     net.run(2 * SECOND)
@@ -370,7 +371,7 @@ def test_a_leader_whose_snapshot_is_damaged_makes_another() -> None:
     assert isinstance(store, DiskStore)
     net.disks[leader].overwrite(store.wal.name, 0, b"?" * store.wal.begin)
     net.start(late)
-    net.run(12 * SECOND)  # what was sent before the server took part is sent again after ten heartbeats
+    net.run(12 * SECOND)  # messages sent before the server joined are resent after ten heartbeats
     agree(net)
     assert net.leader(STREAM) == leader
     net.restart(leader)
@@ -379,8 +380,8 @@ def test_a_leader_whose_snapshot_is_damaged_makes_another() -> None:
     assert not [line for server, line in net.lines if server == leader and line.level is Level.ERROR]
 
 
-def test_messages_of_groups_that_are_not_here_are_ignored() -> None:
-    """What a server hears of a group that it has not, or not yet, or no more, changes nothing."""
+def test_raft_message_for_an_unknown_group_is_ignored() -> None:
+    """A Raft message has no effect on a server that does not currently host its group."""
     net = cluster()
     client = fill(net, 2, num_replicas=1)
     (home,) = net.groups(STREAM)
@@ -398,8 +399,8 @@ def test_messages_of_groups_that_are_not_here_are_ignored() -> None:
 
 
 @pytest.mark.req("CLU-REC-001", "CLU-PUB-001")
-def test_who_keeps_a_stream_alone_waits_for_nobody() -> None:
-    """A stream with one replica is served as soon as its server hears from the leader of the metadata again."""
+def test_single_replica_stream_is_served_promptly_after_a_restart() -> None:
+    """A stream with one replica is served as soon as its server hears from the meta leader again."""
     net = cluster()
     net.connect("n1").api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"]})
     alone = net.leader(STREAM)
@@ -409,8 +410,8 @@ def test_who_keeps_a_stream_alone_waits_for_nobody() -> None:
 
 
 @pytest.mark.req("CLU-MET-001", "CFG-JS-001")
-def test_streams_that_only_another_kind_of_server_serves_are_told_of() -> None:
-    """A member that is started without its cluster, or a lone server that joins one, says what it does not serve."""
+def test_switching_cluster_mode_logs_that_streams_are_not_served() -> None:
+    """A member started standalone, or a standalone server started in a cluster, logs the streams it cannot serve."""
     disk = MemoryDisk()
     VirtualServer(disk=disk).connect().send(wire.pub(b"$JS.API.STREAM.CREATE.OLD", b'{"name":"OLD"}'))
     net = cluster()

@@ -1,4 +1,4 @@
-"""Servers that were removed from the cluster and do not know: they run on, or come back, and take nothing from it."""
+"""Servers that do not know that they were removed cause no data loss when they keep running or return."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ def remove(net: ClusterNet, server: str) -> None:
 
 
 @pytest.mark.req("CLU-MET-007", "ERR-10041")
-def test_the_last_member_stays() -> None:
-    """A cluster without members could never be led again."""
+def test_last_cluster_member_cannot_be_removed() -> None:
+    """A cluster without members could never elect a leader again."""
     net = cluster(size=2, security=SECURITY)
     last, first = net.leader(), net.followers()[0]
     remove(net, first)
@@ -45,8 +45,8 @@ def test_the_last_member_stays() -> None:
 
 @pytest.mark.req("CLU-MET-007")
 @pytest.mark.parametrize("leader", ["n1", "n3"])
-def test_who_was_removed_does_not_speak_for_the_cluster(leader: str) -> None:
-    """A removed server that runs on leads nothing, and neither refuses requests nor answers reads."""
+def test_removed_server_does_not_answer_requests(leader: str) -> None:
+    """A removed server that keeps running leads nothing, and neither rejects requests nor answers reads."""
     net = cluster(security=SECURITY)
     net.crown("n1")
     client = net.connect("n1", "a")
@@ -69,8 +69,8 @@ def test_who_was_removed_does_not_speak_for_the_cluster(leader: str) -> None:
 @pytest.mark.req("CLU-MET-007", "CLU-PUB-001")
 @pytest.mark.parametrize("seed", range(1, 5))
 @pytest.mark.long
-def test_a_former_majority_that_comes_back_takes_no_stream_back(seed: int) -> None:
-    """Two of a stream's three servers were cut off and removed; they would still outvote the third."""
+def test_removed_majority_cannot_take_a_stream_back(seed: int) -> None:
+    """Two of a stream's three servers are partitioned and removed. On their return, they must not outvote the third."""
     net = cluster(size=5, security=SECURITY, seed=seed)
     client = net.connect("n1", "a")
     client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3})
@@ -92,8 +92,8 @@ def test_a_former_majority_that_comes_back_takes_no_stream_back(seed: int) -> No
 
 
 @pytest.mark.req("CLU-MET-003", "CLU-MET-009")
-def test_two_clusters_do_not_become_one() -> None:
-    """Servers that were founded apart, and have streams, keep to themselves when they meet, and the log says why."""
+def test_separately_bootstrapped_clusters_do_not_merge() -> None:
+    """Separately bootstrapped servers that have streams stay apart when they connect, and log the reason."""
     net = ClusterNet(size=2, security=SECURITY, joins=True)
     net.cut = {("n1", "n2"), ("n2", "n1")}
     net.run(10 * SECOND)
@@ -116,8 +116,8 @@ def test_two_clusters_do_not_become_one() -> None:
 
 @pytest.mark.req("CLU-MET-007", "CLU-PUB-001")
 @pytest.mark.parametrize("seed", range(1, 4))
-def test_nothing_is_lost_to_who_was_removed_while_members_restart(seed: int) -> None:
-    """A member that does not know its leader yet hears nobody who was removed, and they do not hear each other."""
+def test_removed_servers_cause_no_loss_during_member_restarts(seed: int) -> None:
+    """A member that does not know its leader yet ignores removed servers, and those ignore each other."""
     net = cluster(size=5, security=SECURITY, seed=seed, compact_entries=3)
     client = net.connect("n1", "a")
     client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3})
@@ -147,8 +147,8 @@ def test_nothing_is_lost_to_who_was_removed_while_members_restart(seed: int) -> 
 
 
 @pytest.mark.req("CLU-MET-007", "CLU-CHG-007")
-def test_what_only_a_removed_server_has_is_had_of_it() -> None:
-    """A server may be removed as soon as its evacuation was asked for: its streams still leave it."""
+def test_evacuation_completes_after_the_server_is_removed() -> None:
+    """A server may be removed right after its evacuation is requested, and its streams still move off it."""
     net = cluster(size=4, security=SECURITY)
     net.crown("n1")
     client, admin = net.connect("n1", "a"), net.connect("n1", "s")
@@ -166,8 +166,8 @@ def test_what_only_a_removed_server_has_is_had_of_it() -> None:
 
 
 @pytest.mark.req("CLU-MET-009")
-def test_who_joins_while_the_leader_is_removed_is_no_stranger() -> None:
-    """Servers that have not heard of a removal yet still name who led before."""
+def test_removing_the_meta_leader_logs_no_foreign_cluster_warning() -> None:
+    """Servers that have not yet learned of the removal still name the old leader, which is not another cluster."""
     net = cluster(size=5, security=SECURITY)
     net.crown("n1")
     remove(net, "n1")
@@ -176,8 +176,8 @@ def test_who_joins_while_the_leader_is_removed_is_no_stranger() -> None:
 
 
 @pytest.mark.req("CLU-MET-001", "CFG-JS-001")
-def test_a_member_without_jetstream_bears_what_its_groups_say() -> None:
-    """A server whose JetStream was switched off still hears the groups that count it in."""
+def test_stream_works_if_a_member_restarts_without_jetstream() -> None:
+    """A server with JetStream disabled tolerates the Raft messages of groups that still list it as a member."""
     net = cluster(size=3)
     net.connect("n1").api("STREAM.CREATE.S", {"name": "S", "num_replicas": 3})
     net.kill("n3")

@@ -1,4 +1,4 @@
-"""Machines are replaced by others of new names: streams get their replicas back, in whatever order things happen."""
+"""When servers are replaced by servers with new names, streams regain their replicas in any order of events."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ pytestmark = pytest.mark.req("CLU-MET-007")
 
 
 def with_stream(size: int = 3) -> ClusterNet:
-    """Return a cluster of which every server keeps the stream, and n1 leads everything."""
+    """Return a cluster in which every server has a replica of the stream, and n1 leads all groups."""
     net = cluster(size=size, security=SECURITY, haste=4)
     net.crown("n1")
     create(net.connect("n1", "a"), num_replicas=size)
@@ -30,13 +30,13 @@ def remove(net: ClusterNet, server: str) -> None:
 
 
 def keepers(net: ClusterNet) -> list[str]:
-    """Return the voters of the stream, when there was time for everything."""
+    """Let the cluster settle, and return the stream's voters."""
     net.run(20 * SECOND)
     return sorted(net.groups(STREAM)[net.elect(STREAM)].raft.peers)
 
 
-def test_a_new_server_that_is_away_at_the_removal_gets_the_stream() -> None:
-    """The leader has not heard of it since its own start, and gives it the replica when it does."""
+def test_replacement_that_is_down_at_the_removal_gets_the_replica() -> None:
+    """The leader has not heard from the new server since its own restart, and assigns the replica when it does."""
     net = with_stream()
     new = net.join()
     net.run(10 * SECOND)
@@ -52,8 +52,8 @@ def test_a_new_server_that_is_away_at_the_removal_gets_the_stream() -> None:
     assert keepers(net) == ["n1", "n2", new]
 
 
-def test_of_two_that_are_removed_at_once_each_is_replaced() -> None:
-    """Where one new server is there for two old ones it gets the stream, and so does the next that comes."""
+def test_two_removed_servers_are_replaced_as_new_servers_join() -> None:
+    """If one new server is available for two removed ones, it gets a replica, and so does the next server to join."""
     net = with_stream(5)
     first = net.join()
     net.run(10 * SECOND)
@@ -65,8 +65,8 @@ def test_of_two_that_are_removed_at_once_each_is_replaced() -> None:
     assert keepers(net) == ["n1", "n2", "n3", first, second]
 
 
-def test_who_joins_while_a_stream_shrinks_is_not_forgotten_by_the_next_leader() -> None:
-    """The stream cannot let the old server go for a while, and meanwhile another one comes to lead the metadata."""
+def test_pending_replacement_survives_a_meta_leader_change() -> None:
+    """The stream cannot drop the old server for a while, during which a server joins and the meta leader changes."""
     net = with_stream()
     net.loses = lambda _source, _target, message: isinstance(message, GroupMessage) and message.group != META
     net.kill("n3")
@@ -79,8 +79,8 @@ def test_who_joins_while_a_stream_shrinks_is_not_forgotten_by_the_next_leader() 
     assert keepers(net) == ["n1", "n2", new]
 
 
-def test_a_new_server_that_is_away_before_it_votes_is_taken_in_when_it_is_back() -> None:
-    """No operator has removed it, so it need not wait for five minutes; nor does it vote as long as it is away."""
+def test_learner_that_goes_down_is_promoted_when_it_returns() -> None:
+    """It was not removed by an operator, so it need not wait five minutes. It is not a voter while it is down."""
     net = cluster(security=SECURITY, haste=4)
     raft = net.groups(META)[net.leader()].raft
     new = net.join()
@@ -95,8 +95,8 @@ def test_a_new_server_that_is_away_before_it_votes_is_taken_in_when_it_is_back()
     assert new in raft.peers
 
 
-def test_a_server_that_is_removed_as_soon_as_it_has_come_stays_out() -> None:
-    """It has not been a member when the leader looks at the members next, and it still speaks."""
+def test_server_removed_right_after_joining_stays_removed() -> None:
+    """The server keeps sending messages, and the leader's periodic check has never seen it as a member."""
     net = cluster(security=SECURITY, haste=4)
     raft, admin = net.groups(META)[net.leader()].raft, net.connect(net.leader(), "s")
     new = net.join()
@@ -108,7 +108,7 @@ def test_a_server_that_is_removed_as_soon_as_it_has_come_stays_out() -> None:
 
 
 def test_a_stream_that_never_had_a_leader_gets_one_when_its_dead_server_is_removed() -> None:
-    """Empty logs elect only with the votes of all, and one that was removed for good is not waited for."""
+    """Servers with empty logs need every member's vote, but do not wait for a permanently removed member."""
     net = cluster(security=SECURITY, haste=4, rules=RaftRules(guard_empty_votes=True))
     net.crown("n1")
     net.loses = lambda _source, _target, message: isinstance(message, GroupMessage) and message.group != META
@@ -116,7 +116,7 @@ def test_a_stream_that_never_had_a_leader_gets_one_when_its_dead_server_is_remov
     net.run(SECOND)
     net.kill("n3")
     net.kill("n2")
-    for file in net.disks["n2"].list(f"{net.groups(STREAM)['n1'].name}/"):  # as if it had died before it made them
+    for file in net.disks["n2"].list(f"{net.groups(STREAM)['n1'].name}/"):  # as if it had crashed before creating them
         net.disks["n2"].remove(file)
     net.start("n2")
     net.loses = lambda _source, _target, _message: False
@@ -128,8 +128,8 @@ def test_a_stream_that_never_had_a_leader_gets_one_when_its_dead_server_is_remov
 
 @pytest.mark.req("CLU-CHG-003", "CLU-PLC-001")
 @pytest.mark.parametrize("tagged", [("n1", "n2"), ("n1", "n2", "n4")])
-def test_a_server_that_was_never_heard_of_has_no_tag_that_a_stream_asks_for_anew(tagged: tuple[str, ...]) -> None:
-    """The stream goes to one that has it, or the update is refused."""
+def test_placement_update_does_not_assume_tags_of_an_unseen_server(tagged: tuple[str, ...]) -> None:
+    """The stream moves to a server that is known to have the new tag, or the update is rejected."""
     net = cluster(size=4, security=SECURITY, haste=4, tags={name: ["ssd"] for name in tagged})
     create(net.connect("n1", "a"), num_replicas=3)
     assert sorted(net.groups(STREAM)) == ["n1", "n2", "n3"]
@@ -146,8 +146,8 @@ def test_a_server_that_was_never_heard_of_has_no_tag_that_a_stream_asks_for_anew
 
 
 @pytest.mark.req("CLU-PUB-001", "CLU-PUB-004")
-def test_a_server_that_lost_its_disk_is_not_elected_by_one_that_never_heard_of_anything() -> None:
-    """Its vote for itself is that of an empty log, too: both wait for the third, which has what was acknowledged."""
+def test_wiped_server_is_not_elected_by_another_empty_replica() -> None:
+    """Its own vote also comes from an empty log, so both wait for the third, which has the acknowledged message."""
     net = cluster(security=SECURITY, haste=4, rules=RaftRules(guard_empty_votes=True))
     net.crown("n1")
     net.loses = lambda *way: "n1" in way and isinstance(way[2], GroupMessage) and way[2].group != META
@@ -167,8 +167,8 @@ def test_a_server_that_lost_its_disk_is_not_elected_by_one_that_never_heard_of_a
 
 
 @pytest.mark.req("CLU-MET-010", "CLU-PUB-001")
-def test_a_stream_that_went_on_without_a_majority_needs_one_again_when_it_has_new_servers() -> None:
-    """The last of its old servers acknowledges nothing that it alone has."""
+def test_normal_quorum_applies_again_once_lost_servers_are_replaced() -> None:
+    """The last of the stream's original servers acknowledges nothing that only it has stored."""
     net = cluster(size=5, security=SECURITY, haste=4)
     net.crown("n1")
     client = net.connect("n1", "a")

@@ -1,4 +1,4 @@
-"""A server that once left a stream and keeps it again still has it after a restart."""
+"""A server that left a stream and later rejoined it still has the stream after a restart."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ STREAM = "/S-"
 
 
 def scale(net: ClusterNet, client: Client, replicas: int) -> None:
-    """Let so many servers keep the stream, and wait until they do."""
+    """Scale the stream to ``replicas`` replicas, and wait until that is complete."""
     client.api("STREAM.UPDATE.S", {"name": "S", "subjects": ["s"], "num_replicas": replicas})
 
     for _ in range(40):
@@ -24,9 +24,9 @@ def scale(net: ClusterNet, client: Client, replicas: int) -> None:
 
 @pytest.mark.req("CLU-CHG-001", "CLU-REC-001")
 def test_a_server_that_left_and_came_back_keeps_its_stream_through_a_restart() -> None:
-    """What a server reads again of its past, in which it left the stream, removes nothing of what it keeps now.
+    """Replaying the metadata entry that once removed a server from the stream does not delete its current replica.
 
-    Found by the simulated scenario ``chaos`` with seed 1006: the last replica of a stream was deleted by a restart.
+    The simulated scenario ``chaos`` with seed 1006 found this case: a restart deleted a stream's last replica.
     """
     net = cluster(size=3)
     client = net.connect("n1")

@@ -1,4 +1,4 @@
-"""A damaged log of a stream in a cluster: others heal it; where there are none, what can be read is served."""
+"""A corrupt stream log in a cluster is repaired from peers. Without peers, the readable part is served."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def body(number: int) -> bytes:
 def filled(
     replicas: int, compact_entries: int = 10_000, stored: int = STORED, storage: str = "file"
 ) -> tuple[ClusterNet, Client, str]:
-    """Return a cluster with a stream, a client of a server that does not lead it, and who does."""
+    """Return a cluster with a stream, a client of a server that does not lead it, and the stream's leader."""
     net = cluster(compact_entries=compact_entries)
     client = net.connect("n1")
     client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": replicas, "storage": storage})
@@ -39,18 +39,18 @@ def filled(
 
 
 def log_of(net: ClusterNet, server: str) -> str:
-    """Return the file that a server keeps the stream's log in."""
+    """Return the name of the stream's log file on a server."""
     (name,) = [name for name in net.disks[server].list("") if "/S-" in name and name.endswith("/log")]
     return name
 
 
 def beginning(log: bytes) -> int:
-    """Return where the state stands that a log begins with: behind its header of 32 bytes, and its guard."""
+    """Return the offset of the checkpoint in a log file, which follows the 32-byte header and the guard."""
     return 32 + guard_size(int.from_bytes(log[16:24], "little"))
 
 
 def write_as_version_3(net: ClusterNet, server: str) -> None:
-    """Let the log on a server that is down begin with all messages, as of a stream in memory until format 4."""
+    """Rewrite a stopped server's log to start with all messages, as memory streams did before store format 4."""
     disk, group = net.disks[server], log_of(net, server).removesuffix("/log")
     store = DiskStore(disk, group)
     found = store.recover()
@@ -89,7 +89,7 @@ def test_a_damaged_log_entry_costs_a_single_replica_one_message(tenth: int) -> N
     assert errors[-1].startswith("JetStream stream '$G > S' resumes after losing ")
     net.restart(keeper)
     assert net.run_until(lambda: net.leader("/S-") == keeper)
-    net.run(5 * SECOND)  # until the others hear of it
+    net.run(5 * SECOND)  # until the other servers know the leader
     assert client.api("STREAM.INFO.S")["state"]["messages"] == left + 1
     assert client.store("s", b"x")["seq"] == again + 1
     net.check()
@@ -97,8 +97,8 @@ def test_a_damaged_log_entry_costs_a_single_replica_one_message(tenth: int) -> N
 
 @pytest.mark.req("CLU-REC-006", "STR-SEQ-004")
 @pytest.mark.parametrize("storage", ["memory", "file"])
-def test_a_single_replica_whose_state_is_damaged_loses_nothing(storage: str) -> None:
-    """A state that the disk has damaged in one place is whole again after a restart, and the operator is told."""
+def test_single_replica_repairs_a_corrupt_checkpoint_from_parity(storage: str) -> None:
+    """A checkpoint that is corrupt in one place is repaired at the restart, and a warning is logged."""
     net, client, keeper = filled(replicas=1, compact_entries=10, storage=storage)
     client.api("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"durable_name": "C", "ack_policy": "explicit"}})
     net.kill(keeper)
@@ -116,8 +116,8 @@ def test_a_single_replica_whose_state_is_damaged_loses_nothing(storage: str) -> 
 
 
 @pytest.mark.req("CLU-REC-006", "STR-SEQ-004")
-def test_what_is_left_of_a_badly_damaged_state_is_served() -> None:
-    """Messages before and behind the damage are there as they were; the operator reads which are lost."""
+def test_readable_part_of_a_badly_damaged_checkpoint_is_served() -> None:
+    """The messages before and after the damage are intact, and the log names the lost ones."""
     net, client, keeper = filled(replicas=1, compact_entries=10, stored=200, storage="memory")
     net.kill(keeper)
     write_as_version_3(net, keeper)
@@ -138,15 +138,15 @@ def test_what_is_left_of_a_badly_damaged_state_is_served() -> None:
     assert client.store("s", b"x")["seq"] > 200
     net.restart(keeper)
     assert net.run_until(lambda: net.leader("/S-") == keeper)
-    net.run(5 * SECOND)  # until the others hear of it
+    net.run(5 * SECOND)  # until the other servers know the leader
     assert client.api("STREAM.INFO.S")["state"]["messages"] == 200 - (last - first)
     net.check()
 
 
 @pytest.mark.req("CLU-REC-006", "STR-SEQ-004")
 @pytest.mark.parametrize("replicas", [1, 3])
-def test_a_lost_state_of_a_file_stream_is_made_anew(replicas: int) -> None:
-    """What a log begins with can go as a whole: what it was before is there still, and nothing is missing."""
+def test_lost_checkpoint_is_rebuilt_from_the_previous_log_file(replicas: int) -> None:
+    """A log's whole checkpoint can be lost without losing messages, because the previous log file still exists."""
     net, client, keeper = filled(replicas, compact_entries=10, stored=77)
     client.api("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"durable_name": "C", "ack_policy": "explicit"}})
     net.kill(keeper)
@@ -226,7 +226,7 @@ def test_no_sequence_is_used_again_if_the_damage_extends_past_the_journal(kept: 
 
 @pytest.mark.req("CLU-REC-006", "STR-INF-015")
 @pytest.mark.parametrize(("compact_entries", "also"), [(10_000, "/seqs/1"), (10, "/spare")])
-def test_a_single_replica_of_which_nothing_is_left_is_offline(compact_entries: int, also: str) -> None:
+def test_single_replica_without_log_or_fallback_file_is_offline(compact_entries: int, also: str) -> None:
     """If neither the log nor the file that could stand in for it is readable, the stream can only be deleted."""
     net, client, keeper = filled(replicas=1, compact_entries=compact_entries)
     destroy(net, keeper, "/log", also)
@@ -239,8 +239,8 @@ def test_a_single_replica_of_which_nothing_is_left_is_offline(compact_entries: i
 
 @pytest.mark.req("CLU-REC-001")
 @pytest.mark.parametrize("before", [1, 3])
-def test_others_heal_a_damaged_log(before: int) -> None:
-    """As long as others keep the stream nobody goes on alone, whatever the damaged log says of its members."""
+def test_corrupt_log_is_repaired_from_peers_without_loss(before: int) -> None:
+    """If the stream has other replicas, a server never continues alone, whichever members its corrupt log lists."""
     net, client, keeper = filled(replicas=before)
     client.api("STREAM.UPDATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3})
     assert net.run_until(lambda: "desired" not in client.api("STREAM.INFO.S")["cluster"] and len(net.digests("S")) == 3)

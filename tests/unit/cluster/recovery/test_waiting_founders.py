@@ -35,7 +35,7 @@ def replace_disk(net: ClusterNet, name: str) -> None:
 
 @pytest.mark.req("CLU-REC-001")
 @pytest.mark.parametrize("replicas", [2, 3])
-def test_the_founder_of_a_scaled_stream_acknowledges_nothing_alone(replicas: int) -> None:
+def test_wiped_first_server_of_a_scaled_stream_acks_nothing_alone(replicas: int) -> None:
     """Each publish gets the next sequence of the real stream, and all replicas end with the same state."""
     net = cluster()
     founder, other = found_stream(net, replicas)
@@ -66,7 +66,7 @@ def test_the_only_server_of_a_stream_creates_it_again_once_its_metadata_is_curre
 
 
 @pytest.mark.req("CLU-REC-001")
-def test_both_founders_of_a_stream_with_five_replicas_may_lose_their_disks() -> None:
+def test_two_wiped_first_servers_of_an_r5_stream_elect_no_leader() -> None:
     """They do not elect each other, although the real leader cannot reach them at first."""
     net = cluster(size=5)
     client = net.connect("n1")

@@ -86,7 +86,7 @@ def errors(net: ClusterNet) -> list[str]:
 
 
 @pytest.mark.req("CLU-REC-001")
-def test_each_message_is_on_each_disk_once() -> None:
+def test_each_message_is_stored_once_per_disk() -> None:
     """This also holds for a replica that has caught up from a snapshot."""
     net, client = filled()
     assert client.api("STREAM.MSG.DELETE.S", {"seq": 1})["success"]  # The leader drops its older log.
@@ -105,7 +105,7 @@ def test_each_message_is_on_each_disk_once() -> None:
 
 @pytest.mark.req("STR-CFG-021")
 @pytest.mark.parametrize("encrypted", [False, True])
-def test_a_replica_is_compressed(*, encrypted: bool) -> None:
+def test_compressed_replica_shrinks_and_survives_a_restart(*, encrypted: bool) -> None:
     """Completed segments shrink, also if they are encrypted, and are read again after a restart."""
     net, _ = filled(compression="s2", encrypted=encrypted)
     for name, disk in net.disks.items():
@@ -216,7 +216,7 @@ def test_a_power_failure_after_any_write_leaves_a_whole_replica(compression: str
 
 @pytest.mark.req("CON-RST-001")
 @pytest.mark.parametrize(("has_old_server", "pending"), [(False, 1), (True, 3)])
-def test_a_reset_skips_old_values_only_if_every_replica_can(*, has_old_server: bool, pending: int) -> None:
+def test_consumer_reset_skips_old_values_only_if_all_replicas_can(*, has_old_server: bool, pending: int) -> None:
     """A leader does not propose an entry that a server of 0.2.0 could not apply."""
     net, client = stream()
     burst(client, 1, 2)
