@@ -1,4 +1,4 @@
-"""How a group finds its leader (paper 5.2 and 5.4.1, thesis 4.2.3 and 9.6)."""
+"""Leader election (paper 5.2 and 5.4.1, thesis 4.2.3 and 9.6)."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def replies(net: Net) -> list[VoteReply]:
 
 @pytest.mark.req("CLU-MET-004")
 def test_a_group_elects_one_leader_within_the_longest_timeout() -> None:
-    """Three servers that start together have one leader, known to all, before nine seconds are over."""
+    """Three servers that start together agree on one leader within nine seconds."""
     net = Net()
     net.run(9 * SECOND)
     assert [raft.role for raft in net.rafts.values()].count(Role.LEADER) == 1
@@ -36,7 +36,7 @@ def test_a_group_elects_one_leader_within_the_longest_timeout() -> None:
 @pytest.mark.req("CLU-MET-003")
 @pytest.mark.parametrize(("size", "down"), [(3, "bc"), (5, "cde")])
 def test_a_minority_never_elects(size: int, down: str) -> None:
-    """Servers that cannot reach a majority stay without a leader, and with pre-votes in their old term."""
+    """Servers that cannot reach a majority have no leader, and pre-votes keep them in their old term."""
     net = Net(size)
     net.run(100 * SECOND, down=down)
     assert all(raft.role is not Role.LEADER for raft in net.rafts.values())
@@ -68,8 +68,8 @@ def test_heartbeats_keep_followers_from_campaigning() -> None:
     assert (net.leader().me, net.leader().term) == (leader.me, leader.term)
 
 
-def test_how_long_a_follower_waits_is_drawn_for_each_leader() -> None:
-    """After every word of one leader a follower waits equally long, and after those of the next one otherwise."""
+def test_election_timeout_is_randomized_once_per_leader() -> None:
+    """A follower's timeout is the same after every message of one leader, and different under the next leader."""
     net = Net()
     net.elect("a")
     first = _election_timeout(net.rafts[C])
@@ -81,7 +81,7 @@ def test_how_long_a_follower_waits_is_drawn_for_each_leader() -> None:
 
 
 def _election_timeout(raft: Raft) -> int:
-    """Return how long after its leader's last word a follower campaigns."""
+    """Return how long after its leader's last message a follower campaigns."""
     deadline = raft.next_deadline()
     assert deadline is not None
     return deadline - raft.state.heard_at
@@ -97,7 +97,7 @@ def test_a_server_votes_once_in_a_term() -> None:
 
 
 def test_a_vote_survives_a_crash() -> None:
-    """A server that crashed after it had told its vote gives it to nobody else in that term."""
+    """A server that crashes after sending its vote grants it to no other candidate in that term."""
     net = Net()
     net.deliver(request(A, B, 1))
     net.crash(B)
@@ -105,8 +105,8 @@ def test_a_vote_survives_a_crash() -> None:
     assert [reply.granted for reply in replies(net)] == [True, False]
 
 
-def test_a_vote_is_not_told_before_it_is_durable() -> None:
-    """The answer to a candidate waits for the sync that makes the vote survive."""
+def test_vote_is_not_sent_before_it_is_durable() -> None:
+    """The reply to a candidate waits for the sync that makes the vote durable."""
     net = Net(sync=False)
     for name in net.names:
         net.finish_sync(name)
@@ -131,7 +131,7 @@ def test_a_candidate_counts_its_own_vote_when_it_is_durable() -> None:
     [((1, 2), False), ((9, 1), False), ((2, 2), True), ((3, 2), True), ((1, 3), True)],
     ids=["shorter", "older", "equal", "longer", "newer"],
 )
-def test_a_vote_goes_only_to_a_log_at_least_as_good(*, log: tuple[int, int], granted: bool) -> None:
+def test_vote_is_granted_only_to_an_up_to_date_log(*, log: tuple[int, int], granted: bool) -> None:
     """A voter compares the last terms, and then the lengths, of the candidate's log and its own."""
     net = Net()
     net.elect("a")
@@ -142,8 +142,8 @@ def test_a_vote_goes_only_to_a_log_at_least_as_good(*, log: tuple[int, int], gra
     assert [reply.granted for reply in replies(net)] == [granted]
 
 
-def test_a_later_term_makes_a_follower_of_everybody() -> None:
-    """A leader that hears of a later term follows in it, and a message of an earlier term changes nothing."""
+def test_higher_term_deposes_a_leader_and_lower_term_is_ignored() -> None:
+    """A leader that sees a higher term becomes a follower in it, and a message of a lower term changes nothing."""
     net = Net()
     net.elect("a")
     net.rafts[A].step(VoteReply(B, A, 5, granted=False, pre=False, empty=False), net.now)
@@ -166,7 +166,7 @@ def test_a_candidate_follows_the_leader_of_its_term() -> None:
 
 
 def test_a_split_vote_is_settled_by_a_later_term() -> None:
-    """When nobody wins a term, the timeouts, drawn anew, lead to a leader of a later one."""
+    """If no candidate wins a term, new random timeouts lead to a leader in a later term."""
     net = Net(4)
     for name in net.names:
         net.rafts[name].advance(9 * SECOND)
@@ -176,8 +176,8 @@ def test_a_split_vote_is_settled_by_a_later_term() -> None:
     assert net.leader().leads()
 
 
-def test_a_server_that_hears_its_leader_votes_for_nobody_else() -> None:
-    """Within the shortest election timeout of a heartbeat a request of a later term is not even answered."""
+def test_follower_with_a_live_leader_ignores_vote_requests() -> None:
+    """Within the minimum election timeout of a heartbeat, a vote request of a higher term gets no reply."""
     net = Net()
     net.elect("a")
     net.deliver(request(C, B, 7, log=(9, 9)))
@@ -187,7 +187,7 @@ def test_a_server_that_hears_its_leader_votes_for_nobody_else() -> None:
     assert [reply.granted for reply in replies(net)] == [True]
 
 
-def test_a_server_that_was_cut_off_does_not_disturb_the_term() -> None:
+def test_follower_returning_from_a_partition_causes_no_election() -> None:
     """A follower that comes back after a long partition follows the old leader in the old term."""
     net = Net()
     net.run(10 * SECOND)
@@ -201,7 +201,7 @@ def test_a_server_that_was_cut_off_does_not_disturb_the_term() -> None:
 
 @pytest.mark.req("CLU-PUB-003")
 def test_a_leader_without_a_quorum_steps_down() -> None:
-    """A leader that hears from no majority for the check interval leads no longer, and until then proposes."""
+    """A leader accepts proposals until it has not heard from a majority for the check interval, then steps down."""
     net = Net()
     net.elect("a")
     net.run(5 * SECOND, down="bc")
@@ -212,8 +212,8 @@ def test_a_leader_without_a_quorum_steps_down() -> None:
 
 
 @pytest.mark.req("CLU-REC-005", "CLU-PUB-004")
-def test_leadership_is_handed_over_at_once() -> None:
-    """A transfer makes the chosen server lead without a timeout, past the others' loyalty to their leader."""
+def test_leadership_transfer_needs_no_election_timeout() -> None:
+    """A transfer elects the chosen server without a timeout, although the others have a live leader."""
     net = Net()
     net.elect("a")
     before = net.now
@@ -239,7 +239,7 @@ def test_a_transfer_waits_until_its_target_has_everything() -> None:
     assert net.rafts[C].role is Role.LEADER
 
 
-def test_a_transfer_that_does_not_happen_is_given_up() -> None:
+def test_leader_accepts_proposals_again_after_a_transfer_times_out() -> None:
     """When the successor does not answer, the leader takes proposals again after the timeout."""
     net = Net()
     net.elect("a")
@@ -250,8 +250,8 @@ def test_a_transfer_that_does_not_happen_is_given_up() -> None:
     assert net.propose("a", b"again") > 0
 
 
-def test_who_did_not_hand_over_begins_anew() -> None:
-    """After a transfer in vain the leader proposes nothing before it has applied what it had proposed until then."""
+def test_failed_transfer_blocks_proposals_until_earlier_ones_apply() -> None:
+    """After a failed transfer, the leader accepts no proposals until it has applied its earlier ones."""
     net = Net()
     net.elect("a")
     net.propose("a", b"before")
@@ -266,16 +266,16 @@ def test_who_did_not_hand_over_begins_anew() -> None:
     assert net.propose("a", b"again") > 0
 
 
-def test_only_a_leader_with_followers_hands_over() -> None:
-    """A follower, and a leader asked to hand over to a stranger, refuse."""
+def test_transfer_by_a_follower_or_to_a_non_member_is_refused() -> None:
+    """A follower cannot transfer leadership, and a leader cannot transfer it to a non-member."""
     net = Net()
     net.elect("a")
     assert not net.rafts[B].transfer(C, net.now)
     assert not net.rafts[A].transfer(ServerId("x"), net.now)
 
 
-def test_votes_of_empty_logs_may_have_to_be_unanimous() -> None:
-    """With the rule of nats-server (D3) a majority of empty logs elects nobody as long as one server is silent."""
+def test_guard_empty_votes_requires_all_empty_logs_to_vote() -> None:
+    """With nats-server's rule (D3), a majority of empty logs elects no leader while one server is silent."""
     guarded = Net(rules=RaftRules(guard_empty_votes=True))
     guarded.run(60 * SECOND, down="c")
     assert all(raft.role is not Role.LEADER for raft in guarded.rafts.values())
@@ -283,8 +283,8 @@ def test_votes_of_empty_logs_may_have_to_be_unanimous() -> None:
     assert guarded.leader().leads()
 
 
-def test_a_server_in_memory_takes_part_without_a_disk() -> None:
-    """A group that keeps nothing asks for no sync and elects a leader all the same."""
+def test_group_without_a_disk_elects_and_commits_without_syncs() -> None:
+    """A group that stores nothing requests no sync and still elects a leader."""
     rules = RaftRules(vote_before_sync=True, ack_before_sync=True)
     raft = Raft.start(RaftConfig(A, (A,), rules=rules), NullStore(), Recovered(), Rng(1), 0)
     raft.advance(9 * SECOND)
@@ -295,8 +295,8 @@ def test_a_server_in_memory_takes_part_without_a_disk() -> None:
 
 
 @pytest.mark.parametrize("first", ["b", "c"])
-def test_who_learns_first_that_the_leader_is_gone_is_elected_at_once(first: str) -> None:
-    """A request that comes before we know that our leader is gone is answered as soon as we do, not for nothing."""
+def test_early_vote_request_is_granted_once_the_leader_is_known_lost(first: str) -> None:
+    """A vote request that arrives before the voter knows that its leader is gone is answered as soon as it does."""
     net = Net()
     net.elect("a")
     net.fire("a")
@@ -312,8 +312,8 @@ def test_who_learns_first_that_the_leader_is_gone_is_elected_at_once(first: str)
     assert candidate.role is Role.LEADER
 
 
-def test_a_request_is_forgotten_when_the_leader_speaks_again() -> None:
-    """What was asked for while the leader was well is no reason to vote when it ends much later."""
+def test_early_vote_request_is_dropped_after_a_leader_heartbeat() -> None:
+    """A request made while the leader was healthy is no reason to vote when the leader fails much later."""
     net = Net()
     leader = net.elect("a")
     follower = net.rafts[C]
@@ -324,10 +324,10 @@ def test_a_request_is_forgotten_when_the_leader_speaks_again() -> None:
     assert follower.state.early is None
 
 
-def test_who_is_refused_for_its_old_term_asks_again_at_once() -> None:
-    """A server that learns of a later term while it asks for pre-votes does not wait for another timeout.
+def test_pre_candidate_retries_at_once_after_learning_a_higher_term() -> None:
+    """A server that learns of a higher term during its pre-vote does not wait for another timeout.
 
-    Found by simulation: the only server that could win took three timeouts for it.
+    The simulator found this case: the only server that could win needed three timeouts.
     """
     net = Net()
     net.fire("a")
@@ -338,10 +338,10 @@ def test_who_is_refused_for_its_old_term_asks_again_at_once() -> None:
 
 
 @pytest.mark.parametrize("terms", [(), (1,), (1, 1, 3)])
-def test_a_candidate_claims_what_it_has_and_no_more(terms: tuple[int, ...]) -> None:
-    """Its requests name the end of its log, first for the term after its own, then for the one that it began.
+def test_vote_requests_carry_the_candidates_term_and_log_end(terms: tuple[int, ...]) -> None:
+    """Requests carry the end of the log, with the next term in the pre-vote and then the newly started term.
 
-    Only who was asked to lead passes over the loyalty of others to their leader.
+    Only the target of a leadership transfer sets the flag that overrides the voters' live leader.
     """
     entries = [Entry(index, term, EntryKind.NORMAL, b"") for index, term in enumerate(terms, 1)]
     recovered = Recovered(HardState(4), None, entries, fresh=False)
@@ -358,8 +358,8 @@ def test_a_candidate_claims_what_it_has_and_no_more(terms: tuple[int, ...]) -> N
     assert (raft.ready().messages, raft.term, raft.role) == (asked, 5, Role.CANDIDATE)
 
 
-def test_a_pre_vote_is_no_vote() -> None:
-    """Who says that it would vote has not: it stays in its term, and votes for another server that asks first."""
+def test_granting_a_pre_vote_changes_no_term_or_vote() -> None:
+    """A server that grants a pre-vote stays in its term, and can still vote for another server that asks first."""
     net = Net()
     asked = RequestVote(A, B, 1, 0, 0, pre=True, transfer=False)
     deadline = net.rafts[B].next_deadline()
@@ -371,8 +371,8 @@ def test_a_pre_vote_is_no_vote() -> None:
     assert [reply.granted for reply in replies(net) if not reply.pre] == [True, False]
 
 
-def test_votes_of_another_round_do_not_count() -> None:
-    """A candidate counts no pre-vote as a vote, none of an earlier term, and nobody twice."""
+def test_stale_duplicate_and_pre_votes_are_not_counted_as_votes() -> None:
+    """A candidate does not count pre-votes as votes, votes of an earlier term, or any voter twice."""
     net = Net(5)
     net.fire("a")
     raft = net.rafts[A]
@@ -394,11 +394,11 @@ def test_votes_of_another_round_do_not_count() -> None:
 
 
 def test_without_pre_votes_a_candidate_begins_its_term_at_once() -> None:
-    """It asks for votes in a new term, and passes over the loyalty of no server."""
+    """The candidate requests votes in a new term, without the flag that overrides a live leader."""
     raft = Raft.start(RaftConfig(B, (A, B, C), prevote=False), NullStore(), Recovered(), Rng(1), 0)
     assert raft.next_deadline() is None
     raft.advance(9 * SECOND)
-    assert (raft.role, raft.term) == (Role.FOLLOWER, 0)  # whether it is new is not durable yet
+    assert (raft.role, raft.term) == (Role.FOLLOWER, 0)  # its initial state is not durable yet
     raft.synced(raft.ready().sync, 0)
     raft.advance(9 * SECOND)
     raft.synced(raft.ready().sync, 9 * SECOND)
@@ -411,10 +411,10 @@ def test_without_pre_votes_a_candidate_begins_its_term_at_once() -> None:
     [(A, 0, True, False), (B, 0, True, True), (A, 1, True, True), (A, 0, False, True)],
     ids=["first", "not the first", "with a log", "without the rule"],
 )
-def test_where_all_votes_are_needed_one_server_asks_again_soon(
+def test_first_member_of_an_empty_guarded_group_retries_each_heartbeat(
     me: ServerId, terms: int, *, guarded: bool, waits: bool
 ) -> None:
-    """The first of the members of an empty group does so with each heartbeat, and all others after their timeouts."""
+    """The first member of an empty group retries at each heartbeat interval, and the others after their timeouts."""
     config = RaftConfig(me, (A, B, C), rules=RaftRules(guard_empty_votes=guarded))
     entries = [Entry(1, 1, EntryKind.NORMAL, b"")] * terms
     raft = Raft.start(config, NullStore(), Recovered(HardState(1), None, entries, fresh=False), Rng(1), 0)
@@ -430,7 +430,7 @@ def test_where_all_votes_are_needed_one_server_asks_again_soon(
 
 @pytest.mark.parametrize("pre", [False, True])
 def test_a_request_of_an_earlier_term_is_refused(*, pre: bool) -> None:
-    """Its sender learns the later term, also where it got the vote of that one."""
+    """The sender learns the higher term, even if it received the vote in that term."""
     net = Net()
     net.deliver(request(A, B, 5))
     net.deliver(RequestVote(A, B, 4, 9, 4, pre, transfer=False))
@@ -439,8 +439,8 @@ def test_a_request_of_an_earlier_term_is_refused(*, pre: bool) -> None:
 
 
 @pytest.mark.parametrize("term", [1, 2])
-def test_a_request_that_is_not_of_a_later_term_unseats_no_leader(term: int) -> None:
-    """It is refused, by leader and follower, and neither forgets who leads."""
+def test_vote_request_without_a_higher_term_does_not_depose_the_leader(term: int) -> None:
+    """Both the leader and a follower reject the request, and neither forgets the leader."""
     net = Net()
     net.elect("a")
     net.elect("c")
@@ -451,8 +451,8 @@ def test_a_request_that_is_not_of_a_later_term_unseats_no_leader(term: int) -> N
     assert net.rafts[C].role is Role.LEADER
 
 
-def test_who_has_voted_lets_the_candidate_win_first() -> None:
-    """A vote begins the wait for a leader anew; a refusal does not."""
+def test_granting_a_vote_resets_the_election_timer() -> None:
+    """Granting a vote restarts the election timeout, and refusing one does not."""
     net = Net()
     deadline = net.rafts[B].next_deadline()
     assert deadline is not None
@@ -466,8 +466,8 @@ def test_who_has_voted_lets_the_candidate_win_first() -> None:
     assert net.rafts[B].next_deadline() == later
 
 
-def test_the_first_leader_of_a_new_group_campaigns_when_it_is_told_to() -> None:
-    """It waits for no timeout of its own."""
+def test_campaign_now_overrides_the_election_timeout() -> None:
+    """The first leader of a new group does not wait for its own election timeout."""
     net = Net()
     net.rafts[B].campaign_now(5)
     assert net.rafts[B].next_deadline() == 5

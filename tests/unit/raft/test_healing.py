@@ -1,4 +1,4 @@
-"""Servers whose disks fail: they stop, or heal from the others, and never vote with a hole in their log."""
+"""A server whose disk fails halts or is repaired by its peers, and never votes with a hole in its log."""
 
 from __future__ import annotations
 
@@ -49,10 +49,11 @@ def test_a_server_with_a_hole_in_its_log_has_no_vote() -> None:
     assert [m.granted for m in net.wire if isinstance(m, VoteReply)] == [False]
 
 
-def test_a_log_that_is_damaged_before_the_first_term_costs_no_vote() -> None:
-    """Who was in no term yet has promised nothing; who has voted once may have stored entries, too.
+def test_log_corruption_before_the_first_term_does_not_fence() -> None:
+    """A server without a term has promised nothing. One that has voted may also have stored entries.
 
-    Found by simulation: the damage came before the first election, which needs everybody, and nobody ever led.
+    The simulator found this case: the damage preceded the first election, which needs every vote, so no leader was ever
+    elected.
     """
     net = Net(rules=RaftRules(guard_empty_votes=True))
     assert not damage(net, B).fenced
@@ -63,23 +64,23 @@ def test_a_log_that_is_damaged_before_the_first_term_costs_no_vote() -> None:
     assert damage(net, B).fenced
 
 
-def test_a_group_is_led_although_a_log_was_damaged_before_its_first_term() -> None:
-    """Its server begins anew with the others."""
+def test_group_elects_despite_log_corruption_before_the_first_term() -> None:
+    """The server with the corrupt log starts afresh together with the others."""
     net = Net(rules=RaftRules(guard_empty_votes=True))
     damage(net, B)
     net.run(60 * SECOND)
     assert net.leader().peers == (A, B, C)
 
 
-def test_the_fence_outlives_another_restart() -> None:
-    """A server that crashes before it is healed is still without a vote, although its log can be read again."""
+def test_fenced_server_stays_fenced_after_a_restart() -> None:
+    """A server that crashes before it is repaired still cannot vote, although its log is readable again."""
     net = with_entries()
     damage(net, B)
     assert net.crash(B).fenced
 
 
 def test_a_damaged_server_heals_from_a_leader_elected_without_it() -> None:
-    """Under a new leader the lost entries come back, and when one of its term is committed the vote does, too."""
+    """A new leader restores the lost entries, and the server may vote once an entry of that term is committed."""
     net = with_entries()
     raft = damage(net, B)
     net.run(30 * SECOND)
@@ -89,16 +90,16 @@ def test_a_damaged_server_heals_from_a_leader_elected_without_it() -> None:
     net.elect("b")
 
 
-def test_what_could_not_be_read_is_kept_aside() -> None:
-    """The damaged file is there under another name after the server went on."""
+def test_corrupt_log_is_kept_under_another_name() -> None:
+    """The corrupt file is kept with the suffix ``.damaged`` after the server has restarted."""
     net = with_entries()
     data = bytearray(net.disks[B].read(LOG))
     damage(net, B)
     assert len(net.disks[B].read(f"{LOG}.damaged")) == len(data)
 
 
-def test_a_group_with_too_many_holes_has_no_leader() -> None:
-    """With two of three logs damaged nobody can know what was committed, and nobody leads."""
+def test_group_with_a_majority_of_corrupt_logs_has_no_leader() -> None:
+    """With two of three logs corrupt, no server can know what was committed, so none leads."""
     net = with_entries()
     for name in (B, C):
         damage(net, name)
@@ -106,8 +107,8 @@ def test_a_group_with_too_many_holes_has_no_leader() -> None:
     assert all(raft.role is not Role.LEADER for raft in net.rafts.values())
 
 
-def test_a_server_that_forgot_its_vote_follows_and_never_votes() -> None:
-    """With both copies of the ballot lost a server stores entries but stays without a vote."""
+def test_server_that_lost_its_hard_state_follows_but_never_votes() -> None:
+    """If both copies of its hard state are lost, a server stores entries but cannot vote."""
     net = with_entries()
     for name in ("group/ballot.a", "group/ballot.b"):
         net.disks[B].replace(name, b"?" * 20)
@@ -118,16 +119,16 @@ def test_a_server_that_forgot_its_vote_follows_and_never_votes() -> None:
     assert net.data("b")[-1] == b"more"
 
 
-def test_a_server_that_votes_with_a_hole_is_a_switch() -> None:
-    """The deviation lets a damaged server go on with what it can read."""
+def test_vote_with_hole_rule_leaves_a_corrupt_server_unfenced() -> None:
+    """This optional deviation lets a server with a corrupt log continue with the entries that it can read."""
     net = with_entries(rules=RaftRules(vote_with_hole=True))
     raft = damage(net, B)
     assert not raft.fenced
     assert raft.next_deadline() is not None
 
 
-def test_what_is_read_after_a_restart_is_synced_before_it_is_told() -> None:
-    """A restarted server takes no part until all it has read is durable: it may have survived its process only."""
+def test_restarted_server_syncs_its_log_before_it_replies() -> None:
+    """A restarted server waits until all that it read is durable, because it may not have been synced before."""
     net = with_entries()
     net.sync = False
     raft = net.crash(B, keep=True)
@@ -145,8 +146,8 @@ def started(disk: FailingDisk) -> Raft:
 
 
 @pytest.mark.req("CLU-REC-006")
-def test_a_server_whose_disk_refuses_stops() -> None:
-    """After a refused write a server says nothing, has no deadline, leads nothing and tells why."""
+def test_failed_disk_write_halts_the_server() -> None:
+    """After a failed write, a server sends nothing, has no deadline, does not lead and reports the reason."""
     disk = FailingDisk(MemoryDisk())
     raft = started(disk)
     for _ in range(3):
@@ -167,15 +168,15 @@ def test_a_server_whose_disk_refuses_stops() -> None:
     assert not raft.leads()
 
 
-def test_a_server_whose_disk_refuses_at_once_never_begins() -> None:
+def test_server_halts_at_startup_if_its_store_cannot_be_created() -> None:
     """A store that cannot be created halts the server from the start."""
     disk = FailingDisk(MemoryDisk())
     disk.left = 0
     assert started(disk).halted
 
 
-def test_an_entry_that_outlived_the_record_of_its_term_is_believed() -> None:
-    """A log whose last term is above the ballot's puts the server into that term, without a vote given."""
+def test_term_is_raised_to_that_of_the_last_log_entry() -> None:
+    """If the log's last term is above the stored term, the server starts in that term without having voted."""
     net = with_entries()
     entries = net.rafts[A].state.memory_log.slice(1, 3)
     raft = Raft.start(
@@ -185,7 +186,7 @@ def test_an_entry_that_outlived_the_record_of_its_term_is_believed() -> None:
 
 
 def refilling(net: Net) -> Raft:
-    """Let ``b`` come back with an empty disk, and hear from its leader no more than the first entries of many."""
+    """Restart ``b`` with an empty disk, and let it receive only the first of its leader's many entries."""
     net.disks[B] = MemoryDisk()
     net.durable[B] = MemoryDisk()
     raft = net.crash(B, keep=True)
@@ -201,10 +202,10 @@ def refilling(net: Net) -> Raft:
 
 
 @pytest.mark.req("CLU-REC-001")
-def test_a_server_that_lost_its_disk_has_no_vote_before_it_is_full_again() -> None:
-    """Who is being refilled votes for nobody: a server that lags could lead with its vote, without what it once had.
+def test_wiped_server_does_not_vote_for_a_lagging_candidate() -> None:
+    """A refilling server must not elect a lagging one, which could lack entries that the voter once stored.
 
-    Found by simulated disks that are lost while another server lags.
+    The simulator found this case by losing a disk while another server lagged.
     """
     net = with_entries(300, rules=RaftRules(guard_empty_votes=True))
     for number in range(100):
@@ -225,10 +226,11 @@ def test_a_server_that_lost_its_disk_has_no_vote_before_it_is_full_again() -> No
 
 
 @pytest.mark.req("CLU-REC-001")
-def test_a_leader_lost_while_another_server_is_refilled_has_a_successor() -> None:
-    """Half full, a server that lost its disk votes for who holds all that was committed, and is filled by it.
+def test_leader_loss_during_a_refill_elects_the_complete_replica() -> None:
+    """A half-refilled server votes for a candidate that has all committed entries, and is then refilled by it.
 
-    Found by processes: with more entries than one message carries, the group had no leader until the lost one was back.
+    A test with real processes found this case: with more entries than fit in one message, the group had no leader until
+    the lost one returned.
     """
     net = with_entries(300, rules=RaftRules(guard_empty_votes=True))
     raft = refilling(net)
@@ -242,11 +244,11 @@ def test_a_leader_lost_while_another_server_is_refilled_has_a_successor() -> Non
 
 @pytest.mark.req("CLU-REC-001")
 @pytest.mark.parametrize("restarts", [0, 1, 2])
-def test_a_server_that_is_as_young_as_its_group_needs_no_refill(restarts: int) -> None:
-    """It has heard of nothing yet, and forgotten nothing: it keeps its vote, without which no other server could heal.
+def test_empty_server_of_a_new_group_keeps_its_vote(restarts: int) -> None:
+    """A server that has received nothing has lost nothing, and keeps the vote that another server's repair needs.
 
-    Found by exploring whether groups come back: one log was damaged, and there was no leader for good.  A server that
-    was restarted in the meantime remembers how young it is.
+    An exploration of whether groups recover found this case: one log was corrupt, and no leader was ever elected. A
+    server that has restarted in the meantime remembers that it is as new as its group.
     """
     net = Net(is_new_group=True)
     for _ in range(restarts):
@@ -260,7 +262,7 @@ def test_a_server_that_is_as_young_as_its_group_needs_no_refill(restarts: int) -
         net.settle(down="c")
         net.rafts[A].step_down(net.now)
     damage(net, A)
-    net.fire("b")  # which a refuses, and by which c hears of the group
+    net.fire("b")  # a rejects this heartbeat, and c learns of the group from it
 
     net.run(60 * SECOND)
     assert net.leader().commit == net.rafts[A].commit == net.rafts[C].commit
@@ -271,8 +273,8 @@ def test_a_server_that_is_as_young_as_its_group_needs_no_refill(restarts: int) -
 @pytest.mark.req("CLU-REC-001")
 @pytest.mark.parametrize("left", [(), ("log",), ("log", "ballot.a")], ids=["nothing", "log", "one ballot"])
 @pytest.mark.parametrize("names", ["c", "bc", "abc"])
-def test_the_power_may_fail_in_the_first_sync_of_a_group(names: str, left: tuple[str, ...]) -> None:
-    """Whichever files are there afterwards, and on however many servers, the group is led, and each has its vote."""
+def test_power_failure_during_a_groups_first_sync_is_harmless(names: str, left: tuple[str, ...]) -> None:
+    """Whichever files survive, on any number of servers, the group elects a leader and every server can vote."""
     net = Net(is_new_group=True, rules=RaftRules(guard_empty_votes=True))
     for name in map(ServerId, names):
         for file in net.disks[name].list("group/"):
@@ -286,8 +288,8 @@ def test_the_power_may_fail_in_the_first_sync_of_a_group(names: str, left: tuple
     assert not any(raft.fenced for raft in net.rafts.values())
 
 
-def test_a_server_filled_by_a_snapshot_has_its_vote_at_once() -> None:
-    """The leader says without waiting for its next heartbeat that there is nothing more."""
+def test_server_refilled_by_a_snapshot_can_vote_at_once() -> None:
+    """The leader signals that there are no more entries without waiting for its next heartbeat."""
     net = with_entries(20)
     for name in (A, C):
         net.rafts[name].compact(net.rafts[name].commit, b"all of it")
@@ -301,7 +303,7 @@ def test_a_server_filled_by_a_snapshot_has_its_vote_at_once() -> None:
     assert not raft.fenced
 
 
-def test_a_server_that_lost_its_disk_votes_again_where_nothing_more_is_written() -> None:
+def test_wiped_server_regains_its_vote_in_an_idle_group() -> None:
     """Refilled by a snapshot, a server learns from the next heartbeat that it has everything."""
     net = with_entries(20)
     for name in (A, C):
@@ -318,9 +320,9 @@ def test_a_server_that_lost_its_disk_votes_again_where_nothing_more_is_written()
 
 
 def lose_power_before_the_sync(net: Net) -> Raft:
-    """Let ``b`` take all that its leader has committed, and lose it again: of that its disk has only the ballot.
+    """Let ``b`` receive all committed entries, then lose power so that only its hard state is on its disk.
 
-    Real disks make a ballot durable at once, and what is appended to the log only with the next sync.
+    Real disks make the hard state durable at once, but appended entries only at the next sync.
     """
     raft, stored = net.rafts[B], net.rafts[B].last_index
     net.durable[B] = net.disks[B].fork()
@@ -339,8 +341,8 @@ def lose_power_before_the_sync(net: Net) -> Raft:
 
 
 @pytest.mark.req("CLU-REC-001")
-def test_a_refilled_server_has_no_vote_before_its_disk_is_full_again() -> None:
-    """Were the ballot durable before the entries, a power failure would leave half a log with a whole vote."""
+def test_refilled_server_stays_fenced_until_its_entries_are_durable() -> None:
+    """If the fence were lifted before the entries were durable, a power failure would leave a voter with half a log."""
     net = with_entries(300, rules=RaftRules(guard_empty_votes=True))
     refilling(net)
     assert lose_power_before_the_sync(net).fenced
@@ -350,8 +352,8 @@ def test_a_refilled_server_has_no_vote_before_its_disk_is_full_again() -> None:
 
 
 @pytest.mark.req("CLU-REC-001")
-def test_a_hole_is_not_healed_before_the_disk_has_what_was_lost() -> None:
-    """The same for a server whose log was damaged."""
+def test_repaired_server_stays_fenced_until_its_entries_are_durable() -> None:
+    """A server with a corrupt log stays fenced if the power fails before the repaired entries are synced."""
     net = with_entries()
     damage(net, B)
     net.rafts[A].step_down(net.now)

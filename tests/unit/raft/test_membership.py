@@ -18,7 +18,7 @@ A, B, C, D = (ServerId(name) for name in "abcd")
 
 
 class Growing(Net):
-    """A group of three, and a server ``d`` that knows of no members until a leader tells it."""
+    """A group of three, and a server ``d`` that knows no members until a leader tells it."""
 
     def peers_of(self, name: ServerId) -> Peers:
         return () if name == D else (A, B, C)
@@ -44,8 +44,8 @@ def members(net: Net) -> set[Peers]:
     return {raft.peers for raft in net.rafts.values()}
 
 
-def test_a_server_without_members_waits() -> None:
-    """A server that is to join neither campaigns nor has a deadline before it is in the log."""
+def test_joining_server_without_members_does_not_campaign() -> None:
+    """A joining server neither campaigns nor has a deadline until the log lists it as a member."""
     net = Growing(4)
     assert net.rafts[D].next_deadline() is None
 
@@ -58,7 +58,7 @@ def test_a_server_that_joins_gets_the_log_and_a_vote() -> None:
     net.elect("d")
 
 
-def test_a_majority_of_the_new_members_decides() -> None:
+def test_commit_needs_a_majority_of_the_new_membership() -> None:
     """With four members two servers commit nothing, and three do."""
     net = grown()
     net.propose("a", b"two")
@@ -81,8 +81,8 @@ def test_only_one_server_changes_at_a_time() -> None:
     assert changed(net, "a", (A,)) > 0
 
 
-def test_a_removed_server_neither_votes_nor_disturbs() -> None:
-    """A server that left is not counted, and what it campaigns for is not heard as long as there is a leader."""
+def test_removed_server_neither_counts_nor_deposes_the_leader() -> None:
+    """A removed server does not count for the quorum, and its campaigns are ignored while there is a leader."""
     net = Net()
     net.elect("a")
     changed(net, "a", (A, B))
@@ -94,7 +94,7 @@ def test_a_removed_server_neither_votes_nor_disturbs() -> None:
     assert net.data("a") == [b"two of two"]
 
 
-def test_a_leader_can_lead_the_group_out_of_its_own_hands() -> None:
+def test_leader_that_removes_itself_steps_down_after_the_commit() -> None:
     """A leader that removed itself leads until the change is committed by the others, and then steps down."""
     net = Net()
     net.elect("a")
@@ -107,7 +107,7 @@ def test_a_leader_can_lead_the_group_out_of_its_own_hands() -> None:
     assert net.rafts[A].next_deadline() is None
 
 
-def test_a_change_that_is_overwritten_is_taken_back() -> None:
+def test_overwritten_membership_change_is_rolled_back() -> None:
     """A change that was never committed and is replaced by another leader's entry leaves the members as they were."""
     net = Growing(4)
     net.elect("a")
@@ -135,7 +135,7 @@ def test_the_members_outlive_a_restart_and_a_snapshot() -> None:
 
 
 def test_a_server_learns_the_members_from_a_snapshot() -> None:
-    """A server that was away while it became a member finds that in the snapshot that it gets, and may lead."""
+    """A server that was down when it became a member learns of that from a snapshot, and can then lead."""
     net = Growing(4)
     net.elect("a")
     changed(net, "a", (A, B, C, D))
@@ -162,14 +162,14 @@ def test_a_grown_group_survives_the_loss_of_any_follower(down: str) -> None:
 
 
 class Unfounded(Net):
-    """Servers that know of no members."""
+    """Servers that know no members."""
 
     def peers_of(self, _name: ServerId) -> Peers:
         return ()
 
 
-def test_a_group_is_founded_by_the_first_of_its_members() -> None:
-    """In whatever order they are told of one another, one server campaigns at once, and none disturbs it."""
+def test_first_member_of_a_bootstrapped_group_campaigns_at_once() -> None:
+    """In whatever order the members are listed, one server campaigns at once and no other competes."""
     net = Unfounded()
     net.now = SECOND
     for name, peers in {A: (C, A, B), B: (B, C, A), C: (A, B, C)}.items():
@@ -182,8 +182,8 @@ def test_a_group_is_founded_by_the_first_of_its_members() -> None:
 
 
 @pytest.mark.parametrize("peers", [(A, B, C), (A, D), (C,)])
-def test_a_group_that_runs_is_not_founded_again(peers: Peers) -> None:
-    """Members of a group keep it, its leader and their deadlines, whatever they are to found; after a restart too."""
+def test_running_group_cannot_be_bootstrapped_again(peers: Peers) -> None:
+    """Another bootstrap changes no members, leader or deadlines, whatever it lists and even after a restart."""
     net = Unfounded()
     for raft in net.rafts.values():
         raft.found((A, B, C), net.now)
@@ -198,8 +198,8 @@ def test_a_group_that_runs_is_not_founded_again(peers: Peers) -> None:
     assert members(net) == {(A, B, C)}
 
 
-def test_a_log_without_members_founds_no_group() -> None:
-    """A server that has entries belongs to a group already, though its log does not say of which servers."""
+def test_server_with_log_entries_cannot_bootstrap_a_group() -> None:
+    """A server with entries already belongs to a group, even if its log does not list the members."""
     entries = [Entry(1, 1, EntryKind.NORMAL, b"one")]
     recovered = Recovered(HardState(1), None, entries, fresh=False)
     raft = Raft.start(RaftConfig(B, ()), NullStore(), recovered, Rng(1), 0)
@@ -207,7 +207,7 @@ def test_a_log_without_members_founds_no_group() -> None:
     assert raft.peers == ()
 
 
-def test_a_server_whose_disk_is_lost_founds_no_group() -> None:
+def test_halted_server_cannot_bootstrap_a_group() -> None:
     """A halted server takes part in nothing."""
     raft = Unfounded().rafts[A]
     raft.halt(DiskError("gone"))

@@ -1,4 +1,4 @@
-"""A follower whose log parts from its leader's is brought back to it, wherever that was compacted (paper 5.3 and 7)."""
+"""A follower's divergent log is repaired, wherever the leader's log was compacted (paper 5.3 and 7)."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ TERM = 20
 
 
 class Parted(Net):
-    """Three servers, of which ``b`` was cut off with entries of its own; what is compacted is not kept in memory.
+    """Three servers, of which ``b`` was partitioned with its own entries. Compacted entries are not kept in memory.
 
-    Logs are given as the terms of their entries.  With a ``past`` the disk keeps what was compacted.
+    Logs are given as the terms of their entries. With ``past``, the disk keeps the compacted entries.
     """
 
     def __init__(self, leaders: list[int], followers: list[int], *, past: bool) -> None:
@@ -56,8 +56,10 @@ class Parted(Net):
 @pytest.mark.parametrize("past", [False, True], ids=["", "with a past"])
 @pytest.mark.parametrize("shared", [[], [1, 2]], ids=["nothing shared", "two shared"])
 @pytest.mark.parametrize("own", [[], [3], [7], [3, 7], [5, 5, 5]], ids=str)
-def test_a_log_that_parts_is_mended_without_waiting(own: list[int], shared: list[int], *, past: bool) -> None:
-    """After one heartbeat a follower has all, whether its log parts before, at or behind where the leader's begins."""
+def test_divergent_follower_log_is_repaired_after_one_heartbeat(
+    own: list[int], shared: list[int], *, past: bool
+) -> None:
+    """One heartbeat repairs a follower whose log diverges before, at or after the start of the leader's log."""
     for leaders in ([], [4], [6, 6], [4, 6], [4, 4, 8]):
         for compacted in range(1, len(shared + leaders) + 2):
             net = Parted(shared + leaders, shared + own, past=past)
@@ -76,4 +78,4 @@ def test_a_log_that_parts_is_mended_without_waiting(own: list[int], shared: list
             base = max(mine.base_index, other.base_index)
             assert other.slice(base + 1, other.last_index) == mine.slice(base + 1, mine.last_index)
             assert leader.state.progress[B].match == leader.last_index
-            assert snapshots == (not past and compacted > len(shared))  # else the entries will do
+            assert snapshots == (not past and compacted > len(shared))  # otherwise entries are enough

@@ -1,4 +1,4 @@
-"""Snapshots on their way: in parts, lost, late, repeated, and on a line so thin that they take longer than patience."""
+"""Chunked snapshot transfer with lost, late and repeated chunks, and over a link slower than the resend timeout."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ from tests.support.raft_net import Net
 A, B, C = ServerId("a"), ServerId("b"), ServerId("c")
 PART: Final = 8 * 1024
 STATE: Final = bytes(range(256)) * 1024
-"""A quarter of a megabyte, in which no two parts would do in each other's place unnoticed if their lengths differed."""
+"""A quarter of a megabyte, in which swapping two chunks of different lengths would be noticed."""
 
 
 def lagging(state: bytes) -> Net:
-    """Return a group led by ``a``, of which ``c`` lacks so much that only a snapshot will do."""
+    """Return a group led by ``a``, in which ``c`` lags so far behind that it needs a snapshot."""
     net = Net(part=PART)
     net.elect("a")
     for number in range(300):
@@ -35,7 +35,7 @@ def lagging(state: bytes) -> Net:
 
 
 class ThinLine:
-    """Carries what is for ``c`` at so many bytes a second, first come first served, and everything else at once."""
+    """Delivers messages for ``c`` in order at ``rate`` bytes per second, and all other messages at once."""
 
     def __init__(self, net: Net, rate: int) -> None:
         self.net = net
@@ -75,8 +75,8 @@ class ThinLine:
 
 
 @pytest.mark.req("CLU-REC-001")
-def test_a_snapshot_that_takes_longer_than_patience_arrives() -> None:
-    """On a line that needs 20 s for it a follower has it in little more; nothing is sent twice, nobody campaigns."""
+def test_slow_snapshot_transfer_completes_without_resends() -> None:
+    """A snapshot that needs 20 s on the link takes little longer. Nothing is resent, and no server campaigns."""
     net = lagging(STATE)
     line = ThinLine(net, len(STATE) // 20)
     for number in range(25):
@@ -89,8 +89,8 @@ def test_a_snapshot_that_takes_longer_than_patience_arrives() -> None:
 
 
 @pytest.mark.req("CLU-REC-001")
-def test_what_is_published_meanwhile_needs_no_second_snapshot() -> None:
-    """A leader that makes new snapshots keeps the entries behind the one under way, where they are less than it."""
+def test_entries_written_during_a_transfer_need_no_second_snapshot() -> None:
+    """A compacting leader keeps the entries after the snapshot in transit, as long as they are smaller than it."""
     net = lagging(STATE)
     leader = net.rafts[A]
     line = ThinLine(net, len(STATE) // 20)
@@ -106,8 +106,8 @@ def test_what_is_published_meanwhile_needs_no_second_snapshot() -> None:
     assert leader.state.memory_log.base_index == leader.commit - net.config(A).retain_entries
 
 
-def test_more_entries_than_a_snapshot_are_not_kept_for_one() -> None:
-    """Where more was published than a snapshot holds, the follower gets the newer snapshot behind the old one."""
+def test_entries_larger_than_the_snapshot_in_transit_are_not_retained() -> None:
+    """If the new entries are larger than a snapshot, the follower gets the newer snapshot after the old one."""
     net = lagging(bytes(10 * PART))
     leader = net.rafts[A]
     net.fire("a")
@@ -121,8 +121,8 @@ def test_more_entries_than_a_snapshot_are_not_kept_for_one() -> None:
     assert net.rafts[C].commit == leader.commit
 
 
-def test_no_more_than_a_window_of_parts_is_under_way() -> None:
-    """Parts are sent as earlier ones are answered."""
+def test_snapshot_chunks_in_flight_are_limited_to_the_window() -> None:
+    """Chunks are sent as earlier ones are acknowledged."""
     net = lagging(STATE)
     net.fire("a")
     most = 0
@@ -134,8 +134,8 @@ def test_no_more_than_a_window_of_parts_is_under_way() -> None:
 
 
 @pytest.mark.parametrize("lost", [0, 5, 31])
-def test_a_part_that_is_lost_is_sent_again(lost: int) -> None:
-    """After some heartbeats the leader sends again what is not there: some parts, not all."""
+def test_lost_snapshot_chunk_is_resent(lost: int) -> None:
+    """After a few heartbeats, the leader resends the missing chunks instead of the whole snapshot."""
     net = lagging(STATE)
     parts = 0
     for _ in range(2 * net.config(A).snapshot_beats):
@@ -150,8 +150,8 @@ def test_a_part_that_is_lost_is_sent_again(lost: int) -> None:
     assert len(STATE) // PART < parts <= len(STATE) // PART + net.config(A).snapshot_window
 
 
-def test_a_follower_that_restarts_meanwhile_gets_all_parts() -> None:
-    """What a follower had of a snapshot is gone with its process, and is sent anew."""
+def test_follower_restart_during_a_transfer_gets_the_whole_snapshot() -> None:
+    """A follower loses its partial snapshot when it restarts, and the leader sends it again."""
     net = lagging(STATE)
     net.fire("a")
     for _ in range(60):
@@ -163,8 +163,8 @@ def test_a_follower_that_restarts_meanwhile_gets_all_parts() -> None:
     assert net.rafts[C].commit == net.rafts[A].commit
 
 
-def test_answers_that_overtake_each_other_cause_no_parts_to_be_sent_again() -> None:
-    """An old answer that comes late is no sign of a restart: each part is sent once, in whatever order answers come."""
+def test_reordered_chunk_acks_cause_no_resends() -> None:
+    """A late acknowledgement does not indicate a restart, so each chunk is sent once in any order of replies."""
     net = lagging(STATE)
     net.fire("a")
     parts = 0
@@ -195,8 +195,8 @@ def answers(raft: Raft, message: Message) -> list[Message]:
     return [*ready.messages, *raft.ready().messages]
 
 
-def test_parts_may_come_in_any_order_and_twice() -> None:
-    """Each part is answered with how many are there from the first on, the last one as an append."""
+def test_snapshot_chunks_may_arrive_out_of_order_or_twice() -> None:
+    """Each chunk is answered with the number of consecutive chunks held, and the final one like an append."""
     raft = follower()
     assert answers(raft, part(2, b"c")) == [SnapshotHeld(B, A, 1, 9, 0)]
     assert answers(raft, part(0, b"a")) == [SnapshotHeld(B, A, 1, 9, 1)]
@@ -206,8 +206,8 @@ def test_parts_may_come_in_any_order_and_twice() -> None:
     assert raft.state.snapshot == Snapshot(9, 1, Members((A, B)), b"abc")
 
 
-def test_parts_of_different_snapshots_are_not_mixed() -> None:
-    """A part of another leader, or of a later snapshot, begins a new collection."""
+def test_chunks_of_different_snapshots_are_not_mixed() -> None:
+    """A chunk from another leader or of a later snapshot starts a new transfer."""
     raft = follower()
     answers(raft, part(0, b"a"))
     answers(raft, part(1, b"b"))

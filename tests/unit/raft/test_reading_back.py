@@ -1,4 +1,4 @@
-"""What a leader has in memory no more it reads from its disk; what a state machine has lost comes from the leader."""
+"""A leader reads evicted entries from its disk, and a follower recovers a lost state from the leader."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ LARGE: Final = 64 << 10
 
 
 def grown(down: str, count: int = 40) -> Net:
-    """Return a group whose leader ``a`` has let go of most of its entries while somebody was down."""
+    """Return a group whose leader ``a`` has evicted most of its entries from memory while ``down`` was down."""
     net = Net()
     net.elect("a")
     for number in range(count):
@@ -32,7 +32,7 @@ def kinds(messages: list[Message]) -> set[type[Message]]:
 
 @pytest.mark.req("CLU-REC-001")
 def test_memory_holds_the_newest_entries_only() -> None:
-    """However long the log is, what was applied long ago is on the disk alone; a restart finds all of it."""
+    """However long the log is, old applied entries are only on disk, and a restart recovers all of them."""
     net = grown(down="", count=100)
     for raft in net.rafts.values():
         memory_log = raft.state.memory_log
@@ -46,8 +46,8 @@ def test_memory_holds_the_newest_entries_only() -> None:
 
 
 @pytest.mark.req("CLU-REC-001")
-def test_a_follower_is_fed_from_the_disk() -> None:
-    """One that lacks what is in memory no more gets it as entries, and no snapshot."""
+def test_lagging_follower_catches_up_from_the_leaders_disk() -> None:
+    """A follower that lacks evicted entries receives them as entries instead of a snapshot."""
     net = grown(down="c")
     net.fire("a")
     net.settle()
@@ -56,8 +56,8 @@ def test_a_follower_is_fed_from_the_disk() -> None:
     assert net.rafts[A].state.progress[C].mode is Mode.REPLICATE
 
 
-def test_a_follower_that_has_other_entries_is_fed_from_where_they_agree() -> None:
-    """Entries of a leader that lost its office give way, though the new one has only its disk to compare them with."""
+def test_divergent_follower_is_repaired_from_the_leaders_disk() -> None:
+    """A deposed leader's entries are replaced, although the new leader can compare them only with its disk."""
     net = Net()
     net.elect("c")
     for number in range(5):
@@ -74,8 +74,8 @@ def test_a_follower_that_has_other_entries_is_fed_from_where_they_agree() -> Non
 
 
 @pytest.mark.req("CLU-REC-001")
-def test_a_damaged_disk_makes_the_leader_ask_for_a_snapshot() -> None:
-    """Where the entries cannot be read any more the embedder learns that a state is wanted, and it is sent."""
+def test_leader_with_an_unreadable_log_sends_a_snapshot_instead() -> None:
+    """If the entries are unreadable, the leader asks the embedder for a snapshot and sends that."""
     net = grown(down="c")
     leader = net.rafts[A]
     net.disks[A].overwrite("group/log", 0, bytes(len(net.disks[A].read("group/log"))))
@@ -89,8 +89,8 @@ def test_a_damaged_disk_makes_the_leader_ask_for_a_snapshot() -> None:
 
 
 @pytest.mark.req("CLU-REC-006")
-def test_a_state_machine_is_renewed_and_the_log_goes_on() -> None:
-    """A follower that asks gets the whole state, votes as before meanwhile, and applies what follows once."""
+def test_follower_can_request_a_snapshot_without_losing_its_log() -> None:
+    """A follower that requests a snapshot gets it, keeps its vote meanwhile and applies later entries once."""
     net = Net()
     leader = net.elect("a")
     for number in range(10):

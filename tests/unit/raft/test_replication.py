@@ -32,7 +32,7 @@ def appends(net: Net) -> list[AppendEntries]:
 
 @pytest.mark.req("CLU-PUB-001")
 def test_an_entry_commits_when_a_majority_has_stored_it() -> None:
-    """With two of three servers an entry commits and is applied by all that are there, and with one it does not."""
+    """An entry commits with two of three servers, but not with one."""
     net = Net()
     net.elect("a")
     net.propose("a", b"one")
@@ -54,8 +54,8 @@ def test_followers_learn_of_a_commit_with_the_next_message() -> None:
     assert net.data("b") == net.data("c") == [b"one"]
 
 
-def test_proposals_made_together_travel_together() -> None:
-    """What is proposed before the embedder asks for messages goes in one message to each follower."""
+def test_proposals_made_together_share_one_append_message() -> None:
+    """Entries proposed before the embedder collects messages go to each follower in one message."""
     net = Net()
     leader = net.elect("a")
     for number in range(5):
@@ -64,7 +64,7 @@ def test_proposals_made_together_travel_together() -> None:
     assert [(m.target, len(m.entries)) for m in appends(net)] == [(B, 5), (C, 5)]
 
 
-def test_no_more_than_a_window_of_messages_is_under_way() -> None:
+def test_appends_in_flight_are_limited_to_the_window() -> None:
     """A follower that does not answer is sent a bounded number of messages with entries, and no more."""
     net = Net()
     net.elect("a")
@@ -75,8 +75,8 @@ def test_no_more_than_a_window_of_messages_is_under_way() -> None:
     assert len(net.data("a")) == 50
 
 
-def test_a_message_carries_no_more_than_a_batch() -> None:
-    """Entries are split over messages at the limit of bytes, and one that exceeds it travels alone."""
+def test_append_messages_are_split_at_the_batch_size() -> None:
+    """Entries are split into messages at the byte limit, and an entry that exceeds it is sent alone."""
     net = Net()
     leader = net.elect("a")
     size = net.config(A).batch_bytes
@@ -92,7 +92,7 @@ def test_a_message_carries_no_more_than_a_batch() -> None:
 
 
 def test_an_entry_is_not_acknowledged_before_it_is_durable() -> None:
-    """A follower's answer waits for the sync of the entries; the leader counts its own copy likewise."""
+    """A follower's reply waits for the sync of the entries, and the leader counts its own copy only once synced."""
     net = Net(sync=False)
     for name in net.names:
         net.finish_sync(name)
@@ -113,7 +113,7 @@ def test_an_entry_is_not_acknowledged_before_it_is_durable() -> None:
     assert net.data("a") == [b"one"]
 
 
-def test_a_leader_commits_without_its_own_disk() -> None:
+def test_entry_commits_on_followers_before_the_leaders_own_sync() -> None:
     """An entry that is durable on a majority commits although the leader's sync is not done."""
     net = Net()
     net.elect("a")
@@ -147,8 +147,8 @@ def answer(raft: Raft, message: AppendEntries) -> AppendAccepted | AppendRejecte
     return ready.messages[-1]
 
 
-def test_what_is_committed_is_handed_out_in_parts() -> None:
-    """Of many entries that commit together each turn applies what ``ready_bytes`` allows, and one entry at least."""
+def test_committed_entries_are_returned_in_batches_of_ready_bytes() -> None:
+    """If many entries commit together, each turn applies at most ``ready_bytes`` of them, but at least one."""
     entries = [Entry(index, 1, EntryKind.NORMAL, b"x" * size) for index, size in enumerate((4, 4, 4, 40, 1), 1)]
     config = RaftConfig(B, (A, B), ready_bytes=10)
     raft = Raft.start(config, NullStore(), Recovered(HardState(1), None, entries, fresh=False), Rng(1), 0)
@@ -161,8 +161,8 @@ def test_what_is_committed_is_handed_out_in_parts() -> None:
 
 
 @pytest.mark.parametrize("count", range(1, 6))
-def test_what_is_durable_is_acknowledged_again_at_once(count: int) -> None:
-    """A leader that asks again need not wait for the sync of an entry behind."""
+def test_durable_entries_are_reacked_without_waiting_for_a_later_sync(count: int) -> None:
+    """A leader that asks again does not have to wait for the sync of a later entry."""
     raft = follower([], term=1)
     raft.step(AppendEntries(A, B, 1, 0, 0, 0, log(*[1] * count)), 0)
     first = raft.ready().sync
@@ -175,15 +175,15 @@ def test_what_is_durable_is_acknowledged_again_at_once(count: int) -> None:
 
 
 def test_a_heartbeat_costs_no_sync() -> None:
-    """A follower that learns nothing but that an entry is committed writes nothing."""
+    """A follower that learns only that an entry is committed writes nothing."""
     raft = follower(log(1), term=1)
     raft.step(AppendEntries(A, B, 1, 1, 1, 1, []), 0)
     assert (raft.ready().sync, raft.commit) == (0, 1)
 
 
 @pytest.mark.parametrize("late", [1, 2])
-def test_a_sync_of_entries_that_were_replaced_says_nothing_of_those_in_their_place(late: int) -> None:
-    """Each entry is acknowledged when its own sync is done, and not with that of another which stood there before."""
+def test_sync_of_overwritten_entries_does_not_ack_their_replacements(late: int) -> None:
+    """Each entry is acknowledged after its own sync, and not after the sync of the entry that it replaced."""
     raft, syncs = follower([], term=1, peers="abc"), list[int]()
     for message in (
         AppendEntries(A, B, 1, 0, 0, 0, log(1, 1, 1)),
@@ -212,15 +212,15 @@ def test_entries_are_refused_where_the_log_before_them_differs() -> None:
 
 
 def test_entries_of_an_old_leader_are_overwritten() -> None:
-    """Where an entry conflicts with the leader's, it and all behind it go, and the leader's take their place."""
+    """A conflicting entry and all entries after it are replaced by the leader's."""
     raft = follower(log(1, 2, 2, 2), term=2)
     reply = answer(raft, AppendEntries(A, B, 3, 1, 1, 0, log(1, 3)[1:]))
     assert reply == AppendAccepted(B, A, 3, 2)
     assert raft.state.memory_log.slice(1, raft.last_index) == log(1, 3)
 
 
-def test_entries_already_there_are_kept_with_what_follows_them() -> None:
-    """An old message whose entries are all there shortens no log."""
+def test_stale_append_does_not_truncate_the_log() -> None:
+    """An old message whose entries are all present does not shorten the log."""
     raft = follower(log(1, 1, 1, 1), term=1)
     assert answer(raft, AppendEntries(A, B, 1, 0, 0, 0, log(1, 1))) == AppendAccepted(B, A, 1, 2)
     assert raft.last_index == 4
@@ -234,15 +234,15 @@ def test_a_follower_commits_no_further_than_what_it_knows_to_match() -> None:
 
 
 def test_a_message_of_an_earlier_term_is_answered_with_the_later_one() -> None:
-    """A leader of an earlier term learns from the rejection that its time is over."""
+    """A leader of an earlier term learns of the later term from the rejection."""
     raft = follower(log(1), term=4)
     reply = answer(raft, AppendEntries(A, B, 3, 1, 1, 1, []))
     assert isinstance(reply, AppendRejected)
     assert (reply.term, raft.commit, raft.leader) == (4, 0, "")
 
 
-def test_a_leader_finds_where_a_follower_agrees_in_few_steps() -> None:
-    """A follower with a long tail of another leader's entries is repaired in a message or two a term, not an entry."""
+def test_log_backtracking_takes_few_round_trips() -> None:
+    """Repairing a long tail of another leader's entries takes a message or two per term, not per entry."""
     net = Net()
     net.elect("a")
     for number in range(40):
@@ -268,7 +268,7 @@ def test_a_leader_finds_where_a_follower_agrees_in_few_steps() -> None:
 
 
 def test_an_entry_of_an_earlier_term_commits_only_with_one_of_this_term() -> None:
-    """A new leader counts no copies of its predecessors' entries; its own first entry commits them all (Figure 8)."""
+    """A new leader does not count replicas of older entries. Its own first entry commits them all (Figure 8)."""
     net = Net()
     net.elect("a")
     net.propose("a", b"old")
@@ -286,8 +286,8 @@ def test_an_entry_of_an_earlier_term_commits_only_with_one_of_this_term() -> Non
     assert leader.commit == 3
 
 
-def test_a_leader_announces_itself_when_it_has_applied_everything_before() -> None:
-    """A server that won proposes only after its first entry, and so all before it, was committed and handed out."""
+def test_new_leader_accepts_proposals_only_after_its_first_commit() -> None:
+    """A new leader accepts proposals only after its first entry, and so all earlier ones, is committed and taken."""
     net = Net()
     net.now = 10 * SECOND
     raft = net.rafts[A]
@@ -310,7 +310,7 @@ def test_a_follower_takes_no_proposals() -> None:
 
 
 @pytest.mark.req("CLU-REC-001")
-def test_a_follower_that_lags_behind_the_snapshot_is_sent_it() -> None:
+def test_follower_behind_the_compacted_log_receives_the_snapshot() -> None:
     """A follower that lacks compacted entries gets the snapshot, the members in it, and the entries after it."""
     net = Net()
     net.elect("a")
@@ -337,7 +337,7 @@ def test_a_follower_that_lags_behind_the_snapshot_is_sent_it() -> None:
     assert net.rafts[C].state.snapshot == leader.state.snapshot
 
 
-def test_a_follower_that_lags_a_little_is_fed_from_memory() -> None:
+def test_slightly_lagging_follower_catches_up_without_a_snapshot() -> None:
     """Entries just before a snapshot are kept for followers that are not far behind."""
     net = Net()
     net.elect("a")
@@ -364,7 +364,7 @@ def test_a_snapshot_that_is_lost_is_sent_again() -> None:
     assert net.rafts[C].commit == leader.commit
 
 
-def test_a_restart_goes_on_from_the_snapshot() -> None:
+def test_restart_resumes_from_the_snapshot() -> None:
     """A server that compacted its log restarts with the snapshot, the entries after it and nothing before."""
     net = Net()
     leader = net.elect("a")
@@ -381,7 +381,7 @@ def test_a_restart_goes_on_from_the_snapshot() -> None:
     assert net.data("a") == [b"5", b"6", b"7", b"8", b"9", b"after"]
 
 
-def test_a_lone_server_needs_no_timer() -> None:
+def test_single_member_leader_has_no_timer() -> None:
     """The leader of a group of one has no deadline, and its proposals commit with its own sync."""
     net = Net(1)
     net.run(10 * SECOND)
@@ -390,7 +390,7 @@ def test_a_lone_server_needs_no_timer() -> None:
     assert net.data("a") == [b"one"]
 
 
-def test_an_idle_group_is_quiet() -> None:
+def test_idle_group_of_three_sends_four_messages_a_second() -> None:
     """A group of three without proposals exchanges four messages a second."""
     net = Net()
     net.elect("a")
@@ -406,14 +406,14 @@ def test_an_idle_group_is_quiet() -> None:
 
 
 class _PromptNet(Net):
-    """A net whose leaders tell of commits at once."""
+    """A network whose leaders announce commits at once."""
 
     def config(self, name: ServerId) -> RaftConfig:
         return replace(super().config(name), prompt_commit=True)
 
 
-def test_who_tells_of_commits_at_once_is_settled_when_all_know() -> None:
-    """A leader has something to send as long as a follower has stored what it does not know to be committed."""
+def test_prompt_commit_leader_is_idle_only_when_all_know_the_commit() -> None:
+    """A leader has something to send while a follower has stored an entry that it does not know to be committed."""
     net = _PromptNet()
     leader = net.elect("a")
     assert leader.is_idle()
@@ -433,11 +433,11 @@ def test_who_tells_of_commits_at_once_is_settled_when_all_know() -> None:
     assert leader.is_idle()
 
 
-def test_who_refuses_is_heard_of() -> None:
-    """A leader whose followers only refuse what it sends still leads them, and no longer once they are silent."""
+def test_rejections_count_as_contact_in_the_quorum_check() -> None:
+    """A leader whose followers only reject its appends keeps leading, and steps down once they are silent."""
     net = Net()
     leader = net.elect("a")
-    for is_heard in (True, True, False):  # at first the votes are fresh enough
+    for is_heard in (True, True, False):  # at first, the votes are recent enough
         until = leader.state.quorum_at
         net.run(until - SECOND - net.now, down="bc")
         if is_heard:
@@ -446,8 +446,8 @@ def test_who_refuses_is_heard_of() -> None:
         assert (leader.role is Role.LEADER) == is_heard
 
 
-def test_a_heartbeat_tells_of_no_commit_that_is_still_to_come() -> None:
-    """Followers hear of a commit at once, though a heartbeat named its entry before."""
+def test_commit_is_announced_promptly_despite_an_earlier_heartbeat() -> None:
+    """Followers learn of a commit at once, even if a heartbeat has already named its entry."""
     net = _PromptNet()
     net.elect("a")
     net.propose("a", b"one")

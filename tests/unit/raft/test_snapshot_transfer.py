@@ -1,4 +1,4 @@
-"""What a leader sends again of a snapshot when no answer says that it is installed."""
+"""Which snapshot chunks a leader resends if no reply confirms the installation."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from refjs.raft.snapshot_transfer import SnapshotTransfer
 
 @pytest.mark.req("CLU-REC-001")
 @pytest.mark.parametrize(("held", "again"), [(0, [0, 1, 2]), (2, [2]), (3, [2])])
-def test_something_is_sent_again_whatever_the_follower_holds(held: int, again: list[int]) -> None:
-    """One that had the state already says that it holds all parts; its acceptance, which follows, may be lost."""
+def test_resend_starts_at_the_first_missing_chunk_or_repeats_the_last(held: int, again: list[int]) -> None:
+    """A follower that already had the state reports all chunks held, and its later acceptance may be lost."""
     transfer = SnapshotTransfer(Snapshot(9, 1, Members(()), b"abc"), 1)
     assert list(transfer.take(8)) == [0, 1, 2]
     transfer.answered(held)

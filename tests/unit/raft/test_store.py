@@ -1,4 +1,4 @@
-"""What a server must not forget, and how it finds out that it was lost."""
+"""Durable Raft state, and how a server detects that it was lost."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def entries(*indexes: int) -> list[Entry]:
 
 
 def kept() -> MemoryDisk:
-    """Return a disk on which a server kept a vote in term 2 and three entries."""
+    """Return a disk on which a server has stored a vote in term 2 and three entries."""
     disk = MemoryDisk()
     store = DiskStore(disk, "group")
     store.recover()
@@ -45,13 +45,13 @@ def flip(disk: MemoryDisk, name: str, at: int) -> None:
     disk.replace(name, bytes(data))
 
 
-def test_what_was_kept_is_recovered() -> None:
-    """Term, vote and entries are there after a restart."""
+def test_term_vote_and_entries_are_recovered() -> None:
+    """The term, the vote and the entries survive a restart."""
     assert found(kept()) == Recovered(HardState(2, A), None, entries(1, 2, 3), fresh=False)
 
 
-def test_a_store_that_kept_nothing_is_fresh() -> None:
-    """A server that never promised anything is told from one that has lost something, also amid its creation."""
+def test_empty_store_is_recovered_as_fresh() -> None:
+    """A server that never promised anything is not mistaken for one that lost data, even if creation was cut short."""
     disk = MemoryDisk()
     assert found(disk) == Recovered()
     DiskStore(disk, "group").create()
@@ -60,8 +60,8 @@ def test_a_store_that_kept_nothing_is_fresh() -> None:
     assert found(disk) == Recovered()
 
 
-def test_entries_are_replaced_from_an_index_on() -> None:
-    """A truncated log goes on with other entries."""
+def test_truncated_entries_are_replaced_by_new_ones() -> None:
+    """A truncated log continues with the new entries."""
     disk = kept()
     store = DiskStore(disk, "group")
     store.recover()
@@ -72,7 +72,7 @@ def test_entries_are_replaced_from_an_index_on() -> None:
 
 
 def test_a_snapshot_takes_the_place_of_the_entries_before_it() -> None:
-    """After a snapshot there are it and the entries handed over with it."""
+    """After a snapshot is saved, the store holds only the snapshot and the entries that follow it."""
     disk = kept()
     store = DiskStore(disk, "group")
     store.recover()
@@ -87,7 +87,7 @@ def test_a_snapshot_takes_the_place_of_the_entries_before_it() -> None:
 
 @pytest.mark.parametrize("name", HARD_STATES)
 def test_one_copy_of_the_vote_is_enough(name: str) -> None:
-    """A flipped bit in one copy, or its loss, is outvoted by the other."""
+    """If one copy has a flipped bit or is lost, the other copy is used."""
     disk = kept()
     flip(disk, name, 6)
     assert found(disk).hard_state == HardState(2, A)
@@ -106,7 +106,7 @@ def torn(*hard_states: HardState) -> MemoryDisk:
 
 
 def test_the_newer_copy_of_the_vote_counts() -> None:
-    """Of two copies, one of which a crash left behind, the later term counts, and in a term the vote once given."""
+    """If a crash leaves the copies different, the later term wins, and within a term a cast vote wins."""
     for older, newer in (
         (HardState(2, A), HardState(3)),
         (HardState(3), HardState(3, A)),
@@ -116,20 +116,20 @@ def test_the_newer_copy_of_the_vote_counts() -> None:
 
 
 @pytest.mark.req("CLU-REC-001")
-def test_one_copy_is_enough_to_keep_who_is_refilled_from_voting() -> None:
-    """A server that has lost its log has no vote, though a crash kept that in one copy only."""
+def test_fence_in_one_hard_state_copy_is_enough() -> None:
+    """A server that has lost its log cannot vote, even if a crash left that recorded in only one copy."""
     lost, before = HardState(3, fence=UNTIL_CAUGHT_UP), HardState(3)
     assert found(torn(before, lost)).hard_state == found(torn(lost, before)).hard_state == lost
 
 
-def test_a_store_remembers_that_it_is_as_young_as_its_group() -> None:
-    """As long as there are no entries, whatever was voted; a fence, damage or a missing log end it for good."""
+def test_new_group_flag_persists_until_entries_or_damage() -> None:
+    """Votes do not clear the flag. Entries, a fence, corruption or a missing log clear it permanently."""
     disk = MemoryDisk()
     store = DiskStore(disk, "group")
     store.recover()
     store.create(is_new_group=True)
     assert found(disk) == Recovered(is_new_group=True)
-    for term in range(1, 500):  # the files begin anew now and then
+    for term in range(1, 500):  # the files are rewritten from time to time
         store.save_hard_state(HardState(term, A))
     assert found(disk) == Recovered(HardState(499, A), fresh=False, is_new_group=True)
 
@@ -148,8 +148,8 @@ def test_a_store_remembers_that_it_is_as_young_as_its_group() -> None:
         assert found(other) == Recovered(hard_state, fresh=False)
 
 
-def test_votes_take_little_room_and_the_last_whole_one_counts() -> None:
-    """Votes follow each other in their files; one that a crash has torn was told to nobody."""
+def test_vote_files_stay_small_and_the_last_intact_record_wins() -> None:
+    """Votes are appended to their files. A vote that a crash has torn was never sent to another server."""
     disk = MemoryDisk()
     store = DiskStore(disk, "group")
     store.recover()
@@ -166,7 +166,7 @@ def test_votes_take_little_room_and_the_last_whole_one_counts() -> None:
 
 
 def test_a_vote_that_cannot_be_read_is_reported() -> None:
-    """When both copies of the vote are damaged the store says so, whether or not there are entries."""
+    """If both copies of the vote are corrupt, the store reports it, whether or not there are entries."""
     for disk in (kept(), MemoryDisk()):
         DiskStore(disk, "group").save_hard_state(HardState(2, A))
         for name in HARD_STATES:
@@ -177,7 +177,7 @@ def test_a_vote_that_cannot_be_read_is_reported() -> None:
 
 
 def test_a_hole_in_the_log_is_reported() -> None:
-    """A record that does not check is damage, from which on nothing is recovered."""
+    """A record with a bad checksum is reported as damage, and nothing from it onwards is recovered."""
     disk = kept()
     flip(disk, LOG, len(disk.read(LOG)) // 2 + 10)
     assert "lost from index 2" in found(disk).damage
@@ -191,15 +191,15 @@ def test_a_missing_log_is_reported() -> None:
     assert "missing" in found(disk).damage
 
 
-def test_a_torn_tail_is_no_damage() -> None:
-    """The last record, cut by a crash, was never acknowledged and is simply gone."""
+def test_torn_tail_is_dropped_without_reporting_damage() -> None:
+    """A last record that a crash cut short was never acknowledged, and is dropped."""
     disk = kept()
     disk.truncate(LOG, len(disk.read(LOG)) - 3)
     assert found(disk) == Recovered(HardState(2, A), None, entries(1, 2), fresh=False)
 
 
-def test_a_saved_snapshot_is_read_from_the_disk() -> None:
-    """Its data take no memory; they are whole again where little is damaged, and refused where much is."""
+def test_saved_snapshot_is_read_back_and_small_damage_is_repaired() -> None:
+    """A saved snapshot's data takes no memory. Small damage is repaired, and large damage raises an error."""
     disk = MemoryDisk()
     store = DiskStore(disk, "group")
     store.recover()
@@ -218,7 +218,7 @@ def test_a_saved_snapshot_is_read_from_the_disk() -> None:
 
 @pytest.mark.parametrize("seed", range(20))
 def test_a_vote_outlives_flipped_bits_in_both_of_its_copies(seed: int) -> None:
-    """Each copy alone looks as if a crash had torn it, and the server would vote once more in its term."""
+    """Each copy alone looks torn by a crash, which would let the server vote twice in its term."""
     disk, rng = kept(), Random(seed)
     store = DiskStore(disk, "group")
     store.recover()
