@@ -1,4 +1,4 @@
-"""A lone server whose logs lost something says so and answers; it does not fall silent."""
+"""A standalone server with damaged logs reports the loss and keeps answering requests."""
 
 from __future__ import annotations
 
@@ -52,12 +52,12 @@ def _flip(disk: MemoryDisk, name: str) -> None:
 
 @pytest.mark.req("STR-RST-003")
 @pytest.mark.parametrize("note", [b"", b"$G/", b"\xce"])
-def test_a_damaged_note_of_a_restore_removes_no_stream(note: bytes) -> None:
-    """A server that ended while it restored a stream removes what came of that, and nothing else, when it starts."""
+def test_corrupt_restore_marker_deletes_no_stream(note: bytes) -> None:
+    """At startup, a server removes the remains of an interrupted restore, and nothing else."""
     server, disk = _with_stream()
     disk.replace("unborn/7N8aQ2xx", note)
     server.restart()
-    server.restart()  # what is gone from the disk may have been in memory
+    server.restart()  # data that was deleted from the disk may still have been in memory
 
     assert request(server, b"$JS.API.STREAM.INFO.S")["state"]["messages"] == 3  # type: ignore[index] # JSON
     assert disk.list("unborn/") == []
@@ -66,7 +66,7 @@ def test_a_damaged_note_of_a_restore_removes_no_stream(note: bytes) -> None:
 @pytest.mark.req("STR-API-001")
 @pytest.mark.parametrize("endpoint", [b"INFO", b"STREAM.NAMES", b"STREAM.INFO.S", b"CONSUMER.NAMES.S"])
 def test_requests_are_served_after_the_metadata_was_damaged(endpoint: bytes) -> None:
-    """Every request on a server whose metadata was damaged is served, and its log says which file was damaged."""
+    """A server with corrupt metadata serves every request, and logs which file was corrupt."""
     server, disk = _with_stream()
     _flip(disk, META)
     server.restart()
@@ -77,8 +77,8 @@ def test_requests_are_served_after_the_metadata_was_damaged(endpoint: bytes) -> 
 
 @pytest.mark.req("STR-SEQ-004")
 @pytest.mark.parametrize("damaged", [b'"m"', b"\xa5"], ids=["in the message", "in the mark that ends it"])
-def test_what_a_damaged_stream_still_has_is_served(damaged: bytes) -> None:
-    """A stream of whose log a part is damaged serves the rest, and the server's log says what is lost, and where."""
+def test_stream_with_a_corrupt_record_serves_its_other_messages(damaged: bytes) -> None:
+    """A stream with a partly corrupt log serves the rest, and the server logs what was lost and in which file."""
     server, disk = _with_stream()
     (name,) = [name for name in disk.list("streams/") if "/S-" in name]
     data = bytearray(disk.read(name))
@@ -97,7 +97,7 @@ def test_what_a_damaged_stream_still_has_is_served(damaged: bytes) -> None:
 
 
 def _errors(server: VirtualServer) -> list[str]:
-    server.connect().send(b"PING\r\n")  # a turn, at whose end the log is written
+    server.connect().send(b"PING\r\n")  # causes a turn, at the end of which log lines are written
     return [line.text for line in server.log if line.level is Level.ERROR]
 
 
@@ -119,8 +119,8 @@ def test_a_server_is_healthy_after_its_metadata_was_repaired() -> None:
 
 @pytest.mark.req("STR-SEQ-004", "EVT-MON-007")
 @pytest.mark.parametrize(("last", "lost"), [(b"", "4 messages from 1 to 4 are lost"), (b"333", "message 4 is lost")])
-def test_messages_that_are_missing_are_told_of_at_the_start(last: bytes, lost: str) -> None:
-    """A segment that is gone or was cut short is told of once, before anybody asks; the stream goes on without."""
+def test_missing_or_truncated_segment_is_logged_once_at_startup(last: bytes, lost: str) -> None:
+    """A missing or truncated segment is logged once, before any request, and the stream continues without it."""
     server, disk = _with_segments()
     (name, *_) = disk.list("streams/")
     data = disk.read(name)
@@ -140,7 +140,7 @@ def test_messages_that_are_missing_are_told_of_at_the_start(last: bytes, lost: s
 
 
 def _with_segments() -> tuple[VirtualServer, MemoryDisk]:
-    """Return a server with four messages in the oldest of three segments, and one behind them."""
+    """Return a server with four messages in the oldest of three segments, and one message after them."""
     disk = MemoryDisk()
     server = VirtualServer(disk=disk)
     request(server, b"$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["s"]})
@@ -160,8 +160,8 @@ def _log_of(server: VirtualServer) -> StreamLog:
     return log
 
 
-def test_a_stream_without_files_is_told_of() -> None:
-    """A stream whose directory is gone begins anew, and the operator knows; one that was deleted is none."""
+def test_stream_without_files_starts_empty_and_is_logged() -> None:
+    """A stream whose directory is missing starts empty and is logged. A deleted stream is not logged."""
     server, disk = _with_stream()
     for name in disk.list("streams/"):
         disk.remove(name)
@@ -185,8 +185,8 @@ def test_missing_metadata_is_rebuilt_and_logged() -> None:
 
 
 @pytest.mark.req("STR-SEQ-004", "ERR-10194", "EVT-MON-007")
-def test_a_stream_that_cannot_be_read_is_offline_alone() -> None:
-    """A bad sector where a stream begins costs that stream, not the start; one found later costs the messages there."""
+def test_unreadable_sector_takes_a_stream_offline_or_loses_messages() -> None:
+    """A bad sector read at startup takes only that stream offline. One found later loses the messages in it."""
     _, files = _with_segments()
     disk = FailingDisk(files)
     disk.broken = files.list("streams/")[-1]
@@ -209,7 +209,7 @@ def test_a_stream_that_cannot_be_read_is_offline_alone() -> None:
 
 
 def _with_lost_message(**config: object) -> VirtualServer:
-    """Return a server with four messages, of which the disk has lost the second after its state was written."""
+    """Return a server with four messages, of which the second was corrupted after a checkpoint."""
     disk = MemoryDisk()
     server = VirtualServer(disk=disk)
     request(server, b"$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "allow_direct": True, **config})
@@ -221,7 +221,7 @@ def _with_lost_message(**config: object) -> VirtualServer:
 
 
 def _write_state(server: VirtualServer) -> None:
-    """Let the stream begin a new file, so that no start reads its messages so far."""
+    """Start a new stream file, so that a restart does not read the existing messages."""
     assert server.broker.jetstream is not None
     log = server.broker.jetstream.streams["$G"].hosts["S"].log
     assert isinstance(log, StreamLog)
@@ -230,7 +230,7 @@ def _write_state(server: VirtualServer) -> None:
 
 
 def _lose(server: VirtualServer, disk: MemoryDisk, text: bytes) -> None:
-    """Damage the message with that text, and start again."""
+    """Corrupt the message that contains ``text``, and restart the server."""
     for name in disk.list("streams/$G/S-"):
         disk.replace(name, disk.read(name).replace(text, bytes([text[0] ^ 1]) + text[1:]))
     server.restart()
@@ -256,8 +256,8 @@ def _subjects(server: VirtualServer) -> object:
 @pytest.mark.parametrize(
     ("lost", "left"), [(b"SCHEDULE", {"s.from": 1}), (b"SOURCE", {"s.plan": 1, "s.to": 1})], ids=["schedule", "source"]
 )
-def test_a_schedule_that_needs_a_lost_message_ends_no_server(lost: bytes, left: dict[str, int]) -> None:
-    """The operator is told, and the stream goes on without that message."""
+def test_schedule_that_needs_a_lost_message_does_not_crash_the_server(lost: bytes, left: dict[str, int]) -> None:
+    """The loss is logged, and the stream continues without that message."""
     disk = MemoryDisk()
     server = VirtualServer(disk=disk)
     request(server, b"$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["s.*"], "allow_msg_schedules": True})
@@ -273,8 +273,8 @@ def test_a_schedule_that_needs_a_lost_message_ends_no_server(lost: bytes, left: 
 
 
 @pytest.mark.req("STR-SEQ-004")
-def test_a_server_starts_whose_log_fires_a_schedule_that_is_lost() -> None:
-    """What the schedule had made is lost with it, and later messages keep their sequences."""
+def test_replay_of_a_lost_schedule_keeps_later_sequences() -> None:
+    """The messages that the schedule produced are lost with it, and later messages keep their sequences."""
     disk = MemoryDisk()
     server = VirtualServer(disk=disk)
     request(server, b"$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["s.*"], "allow_msg_schedules": True})
@@ -288,7 +288,7 @@ def test_a_server_starts_whose_log_fires_a_schedule_that_is_lost() -> None:
 
 @pytest.mark.req("STR-SEQ-004", "STR-SCH-008")
 def test_a_lost_schedule_can_be_cancelled() -> None:
-    """Before the server has noticed the loss, too."""
+    """This works even before the server has noticed the loss."""
     disk = MemoryDisk()
     server = VirtualServer(disk=disk)
     request(server, b"$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["s.*"], "allow_msg_schedules": True})
@@ -301,8 +301,8 @@ def test_a_lost_schedule_can_be_cancelled() -> None:
 
 
 @pytest.mark.req("STR-SEQ-004", "STR-CTR-001")
-def test_messages_keep_their_sequences_behind_an_increment_of_a_lost_sum() -> None:
-    """When the log is read again the increment is refused, and its sequence is not given to the next message."""
+def test_replayed_increment_of_a_lost_counter_keeps_later_sequences() -> None:
+    """The replay rejects the increment, and does not give its sequence to the next message."""
     disk = MemoryDisk()
     server = VirtualServer(disk=disk)
     request(server, b"$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["s.*"], "allow_msg_counter": True})
@@ -320,8 +320,8 @@ def test_messages_keep_their_sequences_behind_an_increment_of_a_lost_sum() -> No
 
 
 @pytest.mark.req("STR-SEQ-004", "CON-POS-009")
-def test_a_consumer_counts_right_behind_a_hole_in_the_log() -> None:
-    """Wherever that is: a message may be lost, or that it was delivered."""
+def test_consumer_invariants_hold_after_a_bit_flip_in_the_log() -> None:
+    """Depending on where the damage is, a message or the record of its delivery may be lost."""
     disk = MemoryDisk()
     server = VirtualServer(disk=disk)
     request(server, b"$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["s"]})
@@ -336,7 +336,7 @@ def test_a_consumer_counts_right_behind_a_hole_in_the_log() -> None:
 
 
 def _flipped(disk: MemoryDisk, name: str, at: int) -> MemoryDisk:
-    """Return a copy of a disk on which one bit is another."""
+    """Return a copy of a disk with one bit flipped."""
     copy, data = disk.fork(), bytearray(disk.read(name))
     data[at] ^= 1
     copy.replace(name, bytes(data))
@@ -344,8 +344,8 @@ def _flipped(disk: MemoryDisk, name: str, at: int) -> MemoryDisk:
 
 
 @pytest.mark.req("STR-SEQ-004", "STR-CTR-004")
-def test_a_lost_sum_holds_up_what_is_copied_into_it() -> None:
-    """The server goes on, and so does the origin."""
+def test_lost_counter_blocks_sourcing_without_stopping_the_server() -> None:
+    """The server keeps running, and the origin stream keeps accepting increments."""
     disk = MemoryDisk()
     server = VirtualServer(disk=disk)
     counter = {"allow_msg_counter": True}
@@ -374,8 +374,8 @@ def _answers(server: VirtualServer, *requests: tuple[bytes, object]) -> bytes:
 
 @pytest.mark.req("STR-SEQ-004")
 @pytest.mark.parametrize("sealed", [False, True])
-def test_a_consumer_goes_on_behind_a_lost_message(sealed: bool) -> None:  # noqa: FBT001 - a parameter of the test
-    """A pull gets all that can be read, in one batch with exact counts; the operator is told of the rest, once."""
+def test_consumer_skips_a_lost_message(sealed: bool) -> None:  # noqa: FBT001 - a parameter of the test
+    """A pull gets all readable messages in one batch with exact counts, and the loss is logged once."""
     server = _with_lost_message()
     if sealed:
         _answers(server, (b"$JS.API.STREAM.UPDATE.S", {"name": "S", "subjects": ["s"], "sealed": True}))
@@ -391,8 +391,8 @@ def test_a_consumer_goes_on_behind_a_lost_message(sealed: bool) -> None:  # noqa
 
 
 @pytest.mark.req("STR-MGET-004", "STR-DIR-006")
-def test_who_asks_for_a_lost_message_is_told() -> None:
-    """Reads of a lost message get an error that says so; a batch of direct reads has the others."""
+def test_reading_a_lost_message_returns_an_error() -> None:
+    """A read of a lost message gets an error that says so, and a batched direct get returns the others."""
     answer = _answers(_with_lost_message(), (b"$JS.API.STREAM.MSG.GET.S", {"seq": 2}))
     assert b'{"code":503,"err_code":10077,"description":"message 2 is lost"}' in answer
     assert b"500 Message Lost" in _answers(_with_lost_message(), (b"$JS.API.DIRECT.GET.S", {"seq": 2}))
@@ -402,8 +402,8 @@ def test_who_asks_for_a_lost_message_is_told() -> None:
 
 
 @pytest.mark.req("STR-SEQ-004")
-def test_a_backup_has_what_can_be_read() -> None:
-    """A backup of a stream that has lost a message ends well; the operator is told which one it is without."""
+def test_backup_completes_without_a_lost_message() -> None:
+    """A backup of a stream with a lost message succeeds, and the log names the omitted message."""
     server = _with_lost_message()
     client = server.connect()
     client.send(b'CONNECT {"verbose":false,"headers":true}\r\nSUB i 1\r\nSUB backup 2\r\n')
@@ -414,8 +414,8 @@ def test_a_backup_has_what_can_be_read() -> None:
     assert len([text for text in texts if "message 2 is lost" in text]) == 1
 
 
-def test_a_stream_that_nobody_waits_for_is_no_lost_one() -> None:
-    """Creating a stream without a reply subject raises no alarm."""
+def test_create_without_a_reply_subject_logs_no_missing_files() -> None:
+    """Creating a stream without a reply subject logs no error."""
     server = VirtualServer(disk=MemoryDisk())
     server.connect().send(wire.pub(b"$JS.API.STREAM.CREATE.S", b'{"name":"S","subjects":["s"]}'))
     assert request(server, b"$JS.API.STREAM.NAMES")["streams"] == ["S"]
@@ -423,8 +423,8 @@ def test_a_stream_that_nobody_waits_for_is_no_lost_one() -> None:
 
 
 @pytest.mark.req("STR-SEQ-004")
-def test_a_bad_sector_at_the_end_of_an_older_file_costs_only_what_is_there() -> None:
-    """Whether all files are whole is asked of their last bytes; one that cannot be read is no reason to end there."""
+def test_bad_last_sector_of_an_old_file_does_not_affect_startup() -> None:
+    """Startup reads the last bytes of each file to check that it is complete, and continues if they are unreadable."""
     _, files = _with_segments()
     disk = _BadEnd(files)
     disk.victim, *_ = files.list("streams/")
@@ -445,15 +445,15 @@ class _BadEnd(FailingDisk):
 
 
 def _extent(server: VirtualServer) -> tuple[object, object]:
-    """Return how many messages the stream has, and which is its last."""
+    """Return the stream's message count and last sequence."""
     state = request(server, b"$JS.API.STREAM.INFO.S")["state"]
     assert isinstance(state, dict)
     return state["messages"], state["last_seq"]
 
 
 @pytest.mark.req("STR-SEQ-004")
-def test_behind_an_empty_segment_nothing_is_lost() -> None:
-    """Where a full disk left an empty segment, what is stored after the next start is there after another one."""
+def test_messages_stored_after_an_empty_segment_survive_a_restart() -> None:
+    """If a full disk left an empty segment, messages stored after the next start survive another restart."""
     server, disk = _with_stream()
     (name,) = disk.list("streams/")
     disk.append(name.replace("1.seg", "2.seg"), b"")
@@ -464,8 +464,8 @@ def test_behind_an_empty_segment_nothing_is_lost() -> None:
 
 
 @pytest.mark.req("STR-SEQ-004")
-def test_a_segment_that_is_newer_than_what_was_synced_costs_nothing() -> None:
-    """Where a power failure spares a new segment and not the end of the one before it, all that was synced stays."""
+def test_new_segment_after_an_unsynced_tail_loses_no_synced_message() -> None:
+    """If a power failure keeps a new segment but not the end of the previous one, all synced messages remain."""
     server, disk = _with_stream()
     (name,) = disk.list("streams/")
     synced = disk.read(name)

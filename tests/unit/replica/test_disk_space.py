@@ -1,4 +1,4 @@
-"""The disk is given back when messages are gone, also where nothing is published afterwards."""
+"""Disk space is reclaimed after messages are removed, even if nothing is published afterwards."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ LOSSES: Final[dict[str, tuple[str, object, int]]] = {
     "purged": ("STREAM.PURGE.S", None, 0),
     "purged here and there": ("STREAM.PURGE.S", {"filter": "s.usual"}, COUNT // ONE_IN),
 }
-"""What is asked for, and how many messages are left then."""
+"""The request that removes messages, and the number of messages that remain."""
 
 
 def fill(publish: Callable[[str, bytes], object]) -> None:
@@ -58,8 +58,8 @@ def filled(disk: Disk) -> VirtualServer:
 
 
 @pytest.mark.parametrize("how", LOSSES)
-def test_a_lone_server_gives_the_disk_back(how: str) -> None:
-    """And what is left is whole, after a restart too."""
+def test_standalone_server_reclaims_space_of_removed_messages(how: str) -> None:
+    """The remaining messages are intact, also after a restart."""
     endpoint, body, left = LOSSES[how]
     server = filled(disk := MemoryDisk())
     before = bodies(server)
@@ -72,8 +72,8 @@ def test_a_lone_server_gives_the_disk_back(how: str) -> None:
     assert bodies(server).items() <= before.items()
 
 
-def test_a_server_that_ends_meanwhile_goes_on_after_its_start() -> None:
-    """Each part of the work waits for a sync; after whichever the server ends, nothing is lost, and nothing stays."""
+def test_reclaiming_resumes_after_a_crash() -> None:
+    """Each step waits for a sync. After a crash at any step, no message is lost and the space is still reclaimed."""
     server = filled(disk := MemoryDisk())
     rare = {seq: body for seq, body in bodies(server).items() if seq % ONE_IN == 1}
     purge = Parser().feed(wire.pub(b"$JS.API.STREAM.PURGE.S", b'{"filter":"s.usual"}', b"in"))
@@ -91,8 +91,8 @@ def test_a_server_that_ends_meanwhile_goes_on_after_its_start() -> None:
 
 @pytest.mark.parametrize("how", LOSSES)
 @pytest.mark.long
-def test_replicas_give_the_disk_back(how: str) -> None:
-    """And what is left is whole, after a restart too."""
+def test_replicas_reclaim_space_of_removed_messages(how: str) -> None:
+    """The remaining messages are intact, also after a restart."""
     endpoint, body, left = LOSSES[how]
     net = cluster(size=2, in_parts=True)
     client = net.connect("n1")
@@ -117,8 +117,8 @@ def test_replicas_give_the_disk_back(how: str) -> None:
     assert net.connect("n2").api("STREAM.INFO.S")["state"]["messages"] == left
 
 
-def test_what_is_removed_while_it_is_moved_is_given_back_too() -> None:
-    """The segments that the first removal has had written are nearly unused when they are done."""
+def test_messages_purged_during_relocation_are_reclaimed_too() -> None:
+    """The segments written for the first purge are nearly unused by the time they are complete."""
     server = VirtualServer(disk=(disk := MemoryDisk()))
     client = connect(server)
     ask(client, "STREAM.CREATE.S", CONFIG)

@@ -1,4 +1,4 @@
-"""The entries of groups and of the metadata as bytes."""
+"""The binary encoding of group entries and metadata entries."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ from refjs.storage.codec import CorruptData
 from refjs.stream.entries import MessageLost, Purge, PurgeRange, TrimPerSubject, TrimRange
 
 FIELDS = ("name", "subject", "seq", "keep", "timestamp", "start", "end", "limit")
-"""Of entries that remove something; compiled, a class does not tell its own."""
+"""The fields of the removal entries, listed here because a compiled class does not expose its fields."""
 
 
-def test_bytes_behind_an_entry_are_corrupt() -> None:
-    """Bytes behind an entry are none that a writer produces, and are refused."""
+def test_trailing_bytes_after_an_entry_are_rejected() -> None:
+    """No writer produces bytes after an entry, so the decoder rejects them as corrupt."""
     groups, meta = GroupCodec(), MetadataCodec()
     consumer_gone, stream_gone = groups.encode(DeleteConsumer("C")), meta.encode(RemoveStream("$G", "S"))
     groups.decode(consumer_gone)
@@ -33,8 +33,8 @@ def test_bytes_behind_an_entry_are_corrupt() -> None:
 
 
 @pytest.mark.parametrize("upload", [None, Upload(b"reply", "subject", "{}")])
-def test_a_snapshot_of_the_metadata_keeps_in_which_term_a_stream_had_its_members(upload: Upload | None) -> None:
-    """Who comes back to a stream believes no leader of an earlier term, however the stream began."""
+def test_metadata_snapshot_keeps_the_term_of_a_streams_membership(upload: Upload | None) -> None:
+    """A server that rejoins a stream must ignore leaders of earlier terms, however the stream was created."""
     settled = AssignStream("A", "S", b"{}", "A/S-1", ["n1"], b"", 0, upload=upload).finalized(7)
     assert [each.term for each in read_assignments(write_assignments([settled]))] == [7]
 

@@ -1,4 +1,4 @@
-"""A disk that refuses to write ends JetStream and nothing else, and nothing that was acknowledged is lost by it."""
+"""A failed disk write disables only JetStream, and loses nothing that was acknowledged."""
 
 from __future__ import annotations
 
@@ -41,8 +41,8 @@ CONSUMER = {"stream_name": "S", "config": {"name": "C", "durable_name": "C", "ac
         pytest.param(b"$JS.API.STREAM.MSG.DELETE.S", {"seq": 1}, id="erase a message"),
     ],
 )
-def test_a_full_disk_ends_jetstream_alone(subject: bytes, body: object) -> None:
-    """What the disk refuses is not acknowledged, core NATS goes on, and a restart with space again finds all."""
+def test_failed_write_disables_jetstream_but_not_core_nats(subject: bytes, body: object) -> None:
+    """A failed write is not acknowledged, core NATS continues, and a restart with free space recovers everything."""
     disk = FailingDisk(MemoryDisk())
     server = VirtualServer(disk=disk)
     client = _client(server)
@@ -70,8 +70,8 @@ def test_a_full_disk_ends_jetstream_alone(subject: bytes, body: object) -> None:
 
 
 @pytest.mark.req("EVT-ADV-016")
-def test_a_full_disk_is_told_of_in_the_log_alone() -> None:
-    """What cannot be stored is not acknowledged, the log says why, no advisory does, and core NATS goes on."""
+def test_failed_write_is_logged_but_publishes_no_advisory() -> None:
+    """A failed write is not acknowledged. It is logged without an advisory, and core NATS continues."""
     disk = FailingDisk(MemoryDisk())
     server = VirtualServer(disk=disk)
     client = server.connect()
@@ -88,8 +88,8 @@ def test_a_full_disk_is_told_of_in_the_log_alone() -> None:
 
 
 @pytest.mark.req("STR-SEQ-004", "EVT-MON-007")
-def test_a_sync_that_fails_ends_jetstream_alone() -> None:
-    """What was acknowledged and cannot be synced ends JetStream once, with the reason; core NATS goes on."""
+def test_failed_fsync_disables_jetstream_but_not_core_nats() -> None:
+    """A failed sync of acknowledged data disables JetStream and logs the reason once. Core NATS continues."""
     server = VirtualServer()
     client = _client(server)
     _ask(client, b"$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["s"]})

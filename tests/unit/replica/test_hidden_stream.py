@@ -1,4 +1,4 @@
-"""A stream whose files may not be read is offline by itself, and stays as it is until they can be."""
+"""A stream with inaccessible files goes offline alone, and stays unchanged until they are accessible again."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ REQUESTS = {
 
 
 def _filled(server: VirtualServer) -> VirtualClient:
-    """Make the streams A and B, with two messages and a consumer each."""
+    """Create the streams A and B, each with two messages and a consumer."""
     client = connect(server)
     for name in ("A", "B"):
         subject = name.lower()
@@ -44,8 +44,8 @@ def _messages(client: VirtualClient, stream: str) -> object:
 
 
 @pytest.mark.req("STR-INF-015", "ERR-10194", "EVT-MON-007")
-def test_a_stream_that_may_not_be_read_is_offline_alone() -> None:
-    """Others are served, each request about it is told why it is not, nothing of it changes, and it comes back."""
+def test_inaccessible_stream_is_offline_while_others_are_served() -> None:
+    """Other streams are served. Each request for this one gets the reason, and it later returns unchanged."""
     files = MemoryDisk()
     _filled(VirtualServer(disk=files))
     (hidden, *_) = files.list("streams/$G/A")

@@ -1,4 +1,4 @@
-"""A replica that does not lead counts in parts what waits for a consumer, and comes to the leader's state."""
+"""A follower computes a consumer's pending count incrementally, and reaches the same state as the leader."""
 
 from __future__ import annotations
 
@@ -46,8 +46,8 @@ def _host(net: ClusterNet, name: str) -> StreamHost:
 
 @pytest.mark.req("CON-POS-004", "CON-POS-009")
 @pytest.mark.long
-def test_a_follower_counts_for_a_new_consumer_in_turns_of_its_own() -> None:
-    """The figure is there some turns after the consumer, unasked, and the digests are the same."""
+def test_follower_computes_num_pending_over_several_turns() -> None:
+    """The count is complete a few turns after the consumer is created, without a request, and the digests match."""
     net, client = _filled("file")
     name = net.followers("/S-")[0]
     replica = _host(net, name).replica
@@ -62,8 +62,8 @@ def test_a_follower_counts_for_a_new_consumer_in_turns_of_its_own() -> None:
 
 
 @pytest.mark.req("CON-POS-004")
-def test_a_follower_that_comes_to_lead_has_counted() -> None:
-    """One that commits the entry of a leader that died has the whole figure in the turn in which it begins to serve."""
+def test_new_leader_has_the_full_num_pending_when_it_starts_serving() -> None:
+    """A follower that commits a dead leader's entry has the full count in the turn in which it starts to serve."""
     net, client = _filled("memory")
     net.run(2 * SECOND)
     hosts = [_host(net, name) for name in net.followers("/S-")]

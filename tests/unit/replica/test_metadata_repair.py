@@ -196,7 +196,7 @@ def test_the_newer_of_two_conflicting_streams_is_recovered(successor: str) -> No
 
 
 @pytest.mark.req("CFG-JS-011")
-def test_a_stream_of_an_unknown_account_is_recovered_after_the_account_is_configured() -> None:
+def test_stream_of_an_unknown_account_is_recovered_once_it_is_configured() -> None:
     """The other streams are served meanwhile, and each start tries again."""
     store = _create("A", "B")
     [segment] = store.disk.list("streams/$G/B-")

@@ -1,4 +1,4 @@
-"""Rules of consumers that once were broken, each by its smallest example, on a replica with one consumer."""
+"""Minimal regression tests of consumer rules, on a replica with one consumer."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ ACK_ALL = replace(EXPLICIT, ack_policy=AckPolicy.ALL)
 
 
 class Bench:
-    """A replica with the consumer ``c``, and time that stands still."""
+    """A replica with the consumer ``c`` and a fixed clock."""
 
     def __init__(self, subjects: str, config: ConsumerConfig, retention: Retention = Retention.LIMITS) -> None:
         """Create the consumer and publish a message on each of ``subjects``, one letter each."""
@@ -59,7 +59,7 @@ class Bench:
         return applied
 
     def deliver(self, most: int, at: Nanos = T0) -> list[Seq]:
-        """Deliver what comes first, and return what went out."""
+        """Deliver up to ``most`` messages in order, and return their sequences."""
         order = DeliveryOrder(self.consumer, self.replica.stream.store, at)
         seqs: list[Seq] = []
         while len(seqs) < most and (message := order.peek()) is not None:
@@ -70,11 +70,11 @@ class Bench:
         return [delivery.seq for delivery in self.apply(Deliver(seqs, at, self.consumer.revision)).deliveries]
 
     def stored(self) -> list[Seq]:
-        """Return what the stream holds."""
+        """Return the sequences in the stream."""
         return [message.seq for message in self.replica.stream.store.messages()]
 
     def pending(self) -> list[Seq]:
-        """Return what is delivered and not settled."""
+        """Return the sequences that are delivered but not acknowledged."""
         return [seq for seq, _ in self.consumer.pending.items()]
 
     def floor(self) -> tuple[Seq, Seq]:
@@ -83,8 +83,8 @@ class Bench:
 
 
 @pytest.mark.req("CON-ACK-012", "CON-POS-011")
-def test_the_floor_stays_below_what_was_given_up() -> None:
-    """What was given up is not acknowledged: later acks do not move the floor, until nothing is pending any more."""
+def test_ack_floor_stays_below_a_message_past_max_deliver() -> None:
+    """A message past ``max_deliver`` is not acknowledged, so later acks move the floor only once nothing is pending."""
     bench = Bench("aaaa", replace(EXPLICIT, max_deliver=1))
     bench.deliver(1)
     assert bench.apply(AdvanceTime(T0 + SECOND)).exhausted == [1]
@@ -98,8 +98,8 @@ def test_the_floor_stays_below_what_was_given_up() -> None:
 
 @pytest.mark.req("CON-ACK-016", "STR-RET-004")
 @pytest.mark.parametrize("kind", [Acknowledge, Terminate])
-def test_a_late_ack_settles_what_was_given_up(kind: type[Acknowledge | Terminate]) -> None:
-    """A work queue lets a message go whose ack arrives after it was given up."""
+def test_late_ack_after_max_deliver_removes_a_work_queue_message(kind: type[Acknowledge | Terminate]) -> None:
+    """A work queue removes a message whose ack arrives after its deliveries were exhausted."""
     bench = Bench("aa", replace(EXPLICIT, max_deliver=1), Retention.WORK_QUEUE)
     bench.deliver(2)
     bench.apply(AdvanceTime(T0 + SECOND))
@@ -122,7 +122,7 @@ def test_term_under_ack_all_settles_all_below() -> None:
 
 @pytest.mark.req("CON-ACK-003", "CON-ACK-004")
 @pytest.mark.parametrize(("seq", "consumer_seq"), [(2, 99), (9, 2), (9, 99)])
-def test_an_ack_of_what_never_was_delivered_settles_nothing(seq: Seq, consumer_seq: Seq) -> None:
+def test_ack_all_of_an_undelivered_sequence_settles_nothing(seq: Seq, consumer_seq: Seq) -> None:
     """With ack policy all, a forged ack moves nothing."""
     bench = Bench("aaa", ACK_ALL)
     bench.deliver(3)
@@ -131,8 +131,8 @@ def test_an_ack_of_what_never_was_delivered_settles_nothing(seq: Seq, consumer_s
 
 
 @pytest.mark.req("CON-ACK-004", "CON-ACK-012")
-def test_ack_all_does_not_reach_what_was_given_up() -> None:
-    """With ack policy all, the ack of a message that was given up settles nothing, and later acks leave it stored."""
+def test_ack_all_does_not_settle_messages_past_max_deliver() -> None:
+    """With ack policy all, the ack of an exhausted message settles nothing, and later acks leave it stored."""
     bench = Bench("aaaa", replace(ACK_ALL, max_deliver=1), Retention.INTEREST)
     bench.deliver(3)
     bench.apply(AdvanceTime(T0 + SECOND))
@@ -144,7 +144,7 @@ def test_ack_all_does_not_reach_what_was_given_up() -> None:
 
 
 @pytest.mark.req("CON-PRG-007")
-def test_a_deletion_acknowledges_nothing() -> None:
+def test_deleting_a_message_under_ack_all_keeps_earlier_ones_pending() -> None:
     """With ack policy all, deleting a pending message leaves those below it pending."""
     bench = Bench("aaa", ACK_ALL)
     bench.deliver(3)
@@ -153,8 +153,8 @@ def test_a_deletion_acknowledges_nothing() -> None:
 
 
 @pytest.mark.req("CON-PRG-002", "CON-ACK-012")
-def test_a_purge_raises_the_floor_over_what_was_given_up() -> None:
-    """A purge moves the floor to the last sequence before what is pending still."""
+def test_purge_advances_the_ack_floor_over_messages_past_max_deliver() -> None:
+    """A purge moves the floor to the last sequence before the first message that is still pending."""
     bench = Bench("aaaa", replace(EXPLICIT, max_deliver=1))
     bench.deliver(2)
     bench.apply(AdvanceTime(T0 + SECOND))
@@ -166,8 +166,8 @@ def test_a_purge_raises_the_floor_over_what_was_given_up() -> None:
 
 
 @pytest.mark.req("STR-RET-006", "CON-CFG-035")
-def test_another_filter_lets_go_what_it_excludes() -> None:
-    """Under interest retention a message goes when its last consumer does not want it any more."""
+def test_filter_update_removes_messages_that_lose_all_interest() -> None:
+    """With interest retention, a message is removed when its last consumer's filter no longer matches it."""
     bench = Bench("aab", replace(EXPLICIT, filter_subject="a"), Retention.INTEREST)
     bench.create("d", replace(EXPLICIT, filter_subject="b"))
     bench.deliver(1)
@@ -178,8 +178,8 @@ def test_another_filter_lets_go_what_it_excludes() -> None:
 
 @pytest.mark.req("CON-CFG-035", "CON-PRG-006")
 @pytest.mark.parametrize("restored", [False, True])
-def test_what_was_delivered_under_another_filter_ends_with_its_message(restored: bool) -> None:  # noqa: FBT001
-    """A pending message that the filter would not let through now is forgotten when it is deleted."""
+def test_deleting_a_pending_message_outside_the_new_filter_clears_it(restored: bool) -> None:  # noqa: FBT001
+    """A pending message that no longer matches the filter stops being pending when it is deleted."""
     bench = Bench("ab", replace(EXPLICIT, filter_subject="a"))
     bench.deliver(1)
     bench.create("c", replace(EXPLICIT, filter_subject="b"))
@@ -192,8 +192,8 @@ def test_what_was_delivered_under_another_filter_ends_with_its_message(restored:
 
 
 @pytest.mark.req("CON-CFG-035", "CON-POS-006")
-def test_another_filter_counts_the_last_per_subject_anew() -> None:
-    """What waits first and does not pass the new filter is not delivered."""
+def test_filter_update_recomputes_the_last_per_subject_start_list() -> None:
+    """Messages in the initial last-per-subject list that do not match the new filter are not delivered."""
     bench = Bench("", EXPLICIT)
     for subject in (b"a", b"b", b"a"):
         bench.replica.apply(Publish(subject, 0, b"", T0))
@@ -206,8 +206,8 @@ def test_another_filter_counts_the_last_per_subject_anew() -> None:
 
 @pytest.mark.req("CON-CFG-034", "CON-ACK-011")
 @pytest.mark.parametrize("update", [replace(EXPLICIT, ack_wait=3 * SECOND), replace(EXPLICIT, backoff=[3 * SECOND])])
-def test_an_update_moves_the_deadlines(update: ConsumerConfig) -> None:
-    """What is pending waits as long as it would have under the new configuration."""
+def test_updating_ack_wait_or_backoff_moves_pending_deadlines(update: ConsumerConfig) -> None:
+    """A pending message waits as long as it would have under the new configuration."""
     bench = Bench("a", EXPLICIT)
     bench.deliver(1)
     bench.create("c", update)
@@ -217,8 +217,8 @@ def test_an_update_moves_the_deadlines(update: ConsumerConfig) -> None:
 
 
 @pytest.mark.req("CON-DLV-006")
-def test_replicas_redeliver_in_one_order() -> None:
-    """Who only applies, and who is restored, has the queue of the one who picks."""
+def test_replicas_redeliver_in_the_same_order() -> None:
+    """A follower and a restored replica have the same redelivery queue as the leader."""
     bench = Bench("aa", EXPLICIT)
     follower = bench.replica.fork()
     entries: list[ConsumerEntry] = [
@@ -235,7 +235,7 @@ def test_replicas_redeliver_in_one_order() -> None:
 
 @pytest.mark.req("CON-CFG-035", "CON-POS-009")
 def test_a_delivery_chosen_under_another_filter_is_dropped() -> None:
-    """Nothing is left out where a filter widens between choosing a delivery and committing it."""
+    """No message is skipped if a filter widens between choosing a delivery and committing it."""
     bench = Bench("ab", replace(EXPLICIT, filter_subject="b"))
     chosen = Deliver([2], T0, bench.consumer.revision)
     bench.create("c", EXPLICIT)
@@ -245,8 +245,8 @@ def test_a_delivery_chosen_under_another_filter_is_dropped() -> None:
 
 
 @pytest.mark.req("CON-POS-002", "CON-POS-006")
-def test_where_nothing_matches_the_place_is_the_servers() -> None:
-    """Without a match ``last`` begins at the first message, ``last_per_subject`` at the last; nothing waits for it."""
+def test_start_of_last_policies_without_a_match_follows_nats_server() -> None:
+    """With no match, ``last`` starts at the first message and ``last_per_subject`` at the last. Nothing is pending."""
     bench = Bench("aaaaaa", EXPLICIT)
     bench.replica.apply(Purge(b"", 4, 0))
     bench.create("l", replace(EXPLICIT, deliver_policy=DeliverPolicy.LAST, filter_subject="z"))
@@ -257,7 +257,7 @@ def test_where_nothing_matches_the_place_is_the_servers() -> None:
 
 
 @pytest.mark.req("CON-POS-002")
-def test_last_of_every_subject_is_the_last_sequence() -> None:
+def test_deliver_last_with_full_wildcard_starts_at_the_last_sequence() -> None:
     """``last`` with the filter ``>`` begins at the last sequence, even where its message was deleted."""
     bench = Bench("aaa", EXPLICIT)
     bench.replica.apply(DeleteMessage(3))
@@ -266,8 +266,8 @@ def test_last_of_every_subject_is_the_last_sequence() -> None:
 
 
 @pytest.mark.req("CON-ACK-005")
-def test_waits_may_be_as_long_as_64_bits() -> None:
-    """A wait beyond the end of time ends there, and the state can still be written."""
+def test_maximum_ack_wait_and_nak_delay_do_not_overflow() -> None:
+    """A deadline beyond the largest 64-bit time is clamped to it, so the state can still be serialized."""
     bench = Bench("a", replace(EXPLICIT, ack_wait=(1 << 63) - 1))
     bench.deliver(1)
     bench.apply(Nak(1, (1 << 63) - 1, T0))
@@ -275,8 +275,8 @@ def test_waits_may_be_as_long_as_64_bits() -> None:
 
 
 @pytest.mark.req("CON-DLV-002")
-def test_an_ack_subject_may_hold_any_number() -> None:
-    """Numbers of an ack subject that are too large name no delivery."""
+def test_huge_number_in_an_ack_subject_settles_nothing() -> None:
+    """Numbers in an ack subject that are too large match no delivery."""
     position = parse_position(b"1.1.%b.0.0" % (b"9" * 4000))
     assert position is not None
     bench = Bench("a", ACK_ALL)
@@ -285,7 +285,7 @@ def test_an_ack_subject_may_hold_any_number() -> None:
 
 
 @pytest.mark.req("CON-PRG-003", "CON-CFG-035")
-def test_a_purge_of_what_is_wanted_passes_nothing_that_is_pending() -> None:
+def test_purge_of_the_new_filter_keeps_older_pending_messages() -> None:
     """The floor stays below a message of another subject, delivered before the filter changed."""
     bench = Bench("ab", replace(EXPLICIT, filter_subject="a"))
     bench.deliver(1)
@@ -309,10 +309,10 @@ FIRST = StreamConfig(name="S", subjects=[">"], duplicate_window=SECOND)
         (replace(FIRST, retention=Retention.INTEREST), FIRST),
     ],
 )
-def test_a_log_leads_to_one_state_whatever_the_stream_is_configured_as_by_now(
+def test_log_replay_is_independent_of_the_current_stream_config(
     born: StreamConfig, now: StreamConfig, *, restored: bool
 ) -> None:
-    """A server that starts or joins opens a replica with the latest configuration, and reads its log from birth."""
+    """A starting or joining server opens a replica with the latest configuration, and replays its whole log."""
     backup = [RestorePart([StoredMessage(3, T0, b"a", 0, b"")], 4, [], T0, more=False)] if restored else []
     log: list[GroupEntry] = [*backup, Adopt(encode_config(born), 1, T0), Publish(b"a", 0, b"", T0)]
     first, late = Replica(born, T0, DEFAULT), Replica(now, T0, DEFAULT)

@@ -59,7 +59,7 @@ def test_a_shutdown_leaves_no_long_replay() -> None:
     assert disk.list("") == files
 
 
-def test_a_short_log_is_left_alone() -> None:
+def test_shutdown_writes_no_checkpoint_for_a_short_log() -> None:
     """A shutdown writes nothing for a stream that is quick to replay."""
     disk = FailingDisk(MemoryDisk())
     server = _filled(disk, 100)

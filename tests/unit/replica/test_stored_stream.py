@@ -1,4 +1,4 @@
-"""What a lone server has on disk of a stream: found again, or said to be lost, and never anything else."""
+"""A standalone server's stream files: data is either recovered or reported as lost, and is never wrong."""
 
 from __future__ import annotations
 
@@ -78,7 +78,7 @@ def small_store(*, rolled: bool) -> tuple[MemoryDisk, dict[int, bytes]]:
 @pytest.mark.parametrize("rolled", [False, True])
 @pytest.mark.parametrize("step", [pytest.param(1, marks=pytest.mark.slow, id="every bit"), pytest.param(29, id="some")])
 def test_a_flipped_bit_is_recovered_or_reported(rolled: bool, step: int) -> None:  # noqa: FBT001 - a parameter
-    """Whatever bit flips: no message is wrong, one that is missing is reported, and the stream goes on."""
+    """After any bit flip, no message is wrong, a missing message is reported, and the stream accepts publishes."""
     disk, before = small_store(rolled=rolled)
     for name in disk.list(HOME):
         for bit in range(0, len(disk.read(name)) * 8, step):
@@ -118,8 +118,8 @@ def test_every_truncation_leaves_a_prefix() -> None:
 
 
 @pytest.mark.req("STR-SEQ-004")
-def test_messages_in_a_row_are_stored_one_by_one() -> None:
-    """What is proposed together has the same bytes on disk as alone, so that damage costs no other message."""
+def test_batched_proposals_are_stored_as_separate_records() -> None:
+    """Messages proposed together have the same bytes on disk as single ones, so damage to one loses no other."""
     messages = [Publish(b"s.%d" % (number % 3), 0, b"body %d" % number, number) for number in range(1, 9)]
     contents: list[list[bytes]] = []
     for entries in (messages, [Publishes(messages[:5]), Publishes(messages[5:])]):
@@ -170,7 +170,7 @@ def large_store(count: int = 20_000) -> MemoryDisk:
 
 @pytest.mark.req("STR-SEQ-004")
 @pytest.mark.parametrize("back", [1_700_000, 1_200_000, 700_000, 500_000])
-def test_a_lost_stretch_of_the_index_is_made_good(back: int) -> None:
+def test_index_survives_half_a_megabyte_of_corruption(back: int) -> None:
     """After half a megabyte of a file is damaged, the index still lists every message."""
     disk = large_store()
     name = disk.list(HOME)[-2]
@@ -238,8 +238,8 @@ def test_index_pages_without_a_readable_copy_are_rebuilt_from_the_records() -> N
     assert after.replica.digest() == log.replica.digest()
 
 
-def test_a_lost_page_of_the_index_does_not_end_who_only_tidies_up() -> None:
-    """The segment is left as it is, and what comes is stored."""
+def test_compaction_skips_a_segment_with_a_lost_index_page() -> None:
+    """The segment is left unchanged, and new messages are still stored."""
     disk = MemoryDisk()
     log = opened(disk)
     for number in range(1, 80_001):
@@ -258,7 +258,7 @@ def test_a_lost_page_of_the_index_does_not_end_who_only_tidies_up() -> None:
 
 
 def test_a_restart_finds_the_same_state() -> None:
-    """Stream and consumers have the same digest after a restart, from the log alone and from a state within it."""
+    """The stream and its consumers have the same digest after a restart, with or without a checkpoint."""
     disk = MemoryDisk()
     log = opened(disk)
     config = encode_config(ConsumerConfig(durable_name="C"))
@@ -273,7 +273,7 @@ def test_a_restart_finds_the_same_state() -> None:
 
 @pytest.mark.req("STR-SEQ-004", "STR-DUP-001")
 def test_a_message_id_outlives_its_message_through_a_restart() -> None:
-    """What was deleted before a restart is not stored again behind it, as long as the window lasts."""
+    """A message deleted before a restart is still a duplicate after it, for as long as the window lasts."""
     server = VirtualServer()
     client = connect(server)
     ask(client, "STREAM.CREATE.S", {"name": "S", "subjects": ["s"]})
@@ -288,8 +288,8 @@ def test_a_message_id_outlives_its_message_through_a_restart() -> None:
     assert state["last_seq"] == 1
 
 
-def test_space_is_given_back() -> None:
-    """What was purged leaves the disk, and what was kept is still readable after its segment went."""
+def test_purge_reclaims_disk_space_and_keeps_the_rest_readable() -> None:
+    """Purged messages leave the disk, and the remaining ones are readable after their segment is deleted."""
     disk = MemoryDisk()
     log = opened(disk)
     for number in range(1, 400):
@@ -308,7 +308,7 @@ def test_space_is_given_back() -> None:
 
 
 def test_a_crash_while_a_segment_is_emptied_loses_nothing() -> None:
-    """Messages leave a sparse segment some in each turn; whenever the server ends, all are found again."""
+    """Each turn moves some messages out of a sparse segment, and all are recovered after a crash at any point."""
     disk = MemoryDisk()
     log = opened(disk)
     for number in range(1, 3000):
@@ -331,8 +331,8 @@ def test_a_crash_while_a_segment_is_emptied_loses_nothing() -> None:
     assert sparse not in disk.list(HOME)
 
 
-def test_a_store_of_the_first_format_opens() -> None:
-    """A stream that an earlier version kept in one file is taken over, once, and the file goes."""
+def test_stream_in_the_first_store_format_is_migrated() -> None:
+    """A stream that an earlier version kept in one file is migrated once, and the file is removed."""
     disk = MemoryDisk()
     old, _ = DurableLog.open(disk, "streams/S.log", GroupCodec())
     for number in range(1, 5):
@@ -346,7 +346,7 @@ def test_a_store_of_the_first_format_opens() -> None:
 
 
 def words_left(disk: MemoryDisk) -> set[bytes]:
-    """Return which of the secrets stand in any file."""
+    """Return the secrets that appear in any file."""
     everything = b"".join(disk.read(name) for name in disk.list(""))
     return {word for word in (b"SECRET-1", b"SECRET-2", b"SECRET-3") if word in everything}
 
@@ -354,8 +354,8 @@ def words_left(disk: MemoryDisk) -> set[bytes]:
 @pytest.mark.req("STR-MDEL-001")
 @pytest.mark.parametrize("moved", [0, 1, 2, 5])
 @pytest.mark.parametrize("batch", [False, True])
-def test_an_erased_message_is_on_no_disk(moved: int, batch: bool) -> None:  # noqa: FBT001 - a parameter of the test
-    """Wherever a message has wandered, alone or in a batch, no file has it when its erasure is flushed."""
+def test_erased_message_is_in_no_file(moved: int, batch: bool) -> None:  # noqa: FBT001 - a parameter of the test
+    """Once its erasure is flushed, no file has the message, even if it was relocated or part of a batch."""
     disk = MemoryDisk()
     log = opened(disk)
     messages = [Publish(b"s.%d" % number, 0, b"SECRET-%d" % number, number) for number in (1, 2, 3)]
@@ -363,7 +363,7 @@ def test_an_erased_message_is_on_no_disk(moved: int, batch: bool) -> None:  # no
         log.propose(entry)
         apply(log)
     for number in range(moved):
-        publish(log, 4 + number, b"x" * 3000)  # so that the segment is emptied once these are gone
+        publish(log, 4 + number, b"x" * 3000)  # so that the segment is emptied once these are deleted
         log.propose(DeleteMessage(4 + number, 4 + number))
         apply(log)
         log.flush()
@@ -380,8 +380,8 @@ def test_an_erased_message_is_on_no_disk(moved: int, batch: bool) -> None:  # no
 
 
 @pytest.mark.req("STR-PRG-011")
-def test_a_purged_stream_is_on_no_disk() -> None:
-    """What a purge emptied leaves neither bodies nor subjects behind, however little there was, and goes on."""
+def test_full_purge_leaves_no_message_data_on_disk() -> None:
+    """A full purge leaves no bodies or subjects on disk, however small the stream, and keeps the last sequence."""
     disk = MemoryDisk()
     log = opened(disk)
     for number in (1, 2):
@@ -399,8 +399,8 @@ def test_a_purged_stream_is_on_no_disk() -> None:
 @pytest.mark.req("STR-PRG-011")
 @pytest.mark.parametrize("kept", [True, False])
 @pytest.mark.parametrize("size", [1, 10_000])
-def test_who_publishes_behind_a_purge_brings_nothing_back(size: int, *, kept: bool) -> None:
-    """What was purged leaves the disk where a message follows in the same turn, and the message stays."""
+def test_publish_right_after_a_purge_keeps_purged_data_off_disk(size: int, *, kept: bool) -> None:
+    """Purged messages leave the disk even if a publish follows in the same turn, and the new message stays."""
     disk = MemoryDisk()
     log = opened(disk)
     log.propose(Publish(b"s.1", 0, b"SECRET-1", 1))
@@ -418,8 +418,8 @@ def test_who_publishes_behind_a_purge_brings_nothing_back(size: int, *, kept: bo
 
 
 @pytest.mark.req("STR-SEQ-004", "STR-PRG-011")
-def test_a_sync_gives_back_only_what_it_made_superfluous() -> None:
-    """A state goes once a newer one is durable: not by a sync that began before that was written, nor by another."""
+def test_old_checkpoint_is_deleted_only_after_the_new_one_is_synced() -> None:
+    """Neither a sync that started before the new checkpoint was written nor an unrelated sync deletes the old one."""
     disk = MemoryDisk()
     server = VirtualServer(disk=disk)
     client = connect(server)
@@ -464,7 +464,7 @@ class _Watched(FailingDisk):
 
 @pytest.mark.req("CFG-JS-002")
 def test_a_deletion_is_synced_before_it_is_answered() -> None:
-    """With `sync_interval: always` no power failure brings a stream back whose deletion was acknowledged."""
+    """With `sync_interval: always`, a power failure cannot bring back a stream whose deletion was acknowledged."""
     disk = _Watched(MemoryDisk())
     client = connect(VirtualServer(BrokerOptions(sync_always=True), disk=disk))
     for endpoint, body in (("CREATE", {"name": "S", "subjects": ["s"]}), ("DELETE", None)):
@@ -473,7 +473,7 @@ def test_a_deletion_is_synced_before_it_is_answered() -> None:
 
 
 @pytest.mark.req("CFG-JS-005")
-def test_a_consumer_forgets_the_messages_that_a_change_of_the_key_could_not_copy() -> None:
+def test_message_lost_during_a_key_change_is_not_counted_as_pending() -> None:
     """An unreadable message is neither in the copy nor counted as pending."""
     disk = MemoryDisk()
     log = opened(disk)

@@ -1,4 +1,4 @@
-"""The format of backups: checksums, S2 frames and records, as the real server writes them."""
+"""The backup format as nats-server writes it: checksums, S2 frames and records."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ from refjs.storage.s2 import S2Reader, decompress
 from tests.support.real_backup import BACKUP
 
 
-def test_the_checksum_is_the_one_that_is_published() -> None:
-    """The nine digits have the checksum by which CRC-32C is known, and 32 bytes of zeros that of RFC 3720."""
+def test_crc32c_matches_the_published_test_vectors() -> None:
+    """The nine digits give the standard CRC-32C check value, and 32 zero bytes give the value in RFC 3720."""
     assert crc32c(b"123456789") == 0xE3069283
     assert crc32c(bytes(32)) == 0x8A9136AA
 
 
 @pytest.mark.req("STR-SNAP-004", "STR-SNAP-005")
 def test_a_real_backup_is_read_and_written_again() -> None:
-    """What nats-server compressed are the records that refjs writes, byte for byte."""
+    """The records in nats-server's backup are byte for byte the records that refjs writes."""
     data = S2Reader().feed(BACKUP)
     records = ArchiveReader().feed(data)
     assert [(record.seq, record.name) for record in records] == [
@@ -44,16 +44,16 @@ def test_a_real_backup_is_read_and_written_again() -> None:
     ("block", "expected"),
     [
         (b"\x03\x08abc", b"abc"),
-        (b"\x09\x08abc\x09\x03", b"abcabcabc"),  # a copy that reaches into what it makes
+        (b"\x09\x08abc\x09\x03", b"abcabcabc"),  # a copy that overlaps its own output
         (b"\x07\x08abc\x0e\x03\x00", b"abcabca"),
         (b"\x07\x08abc\x0f\x03\x00\x00\x00", b"abcabca"),
-        (b"\x0c\x08abc\x01\x03\x05\x00", b"abcabcabcabc"),  # S2: from as far back as the last time
+        (b"\x0c\x08abc\x01\x03\x05\x00", b"abcabcabcabc"),  # S2: repeats the previous offset
         (b"\x17\x08abc\x01\x03\x15\x00\x08", b"abc" * 7 + b"ab"),
         (b"\x40\xf0\x3f" + b"x" * 64, b"x" * 64),
     ],
 )
-def test_texts_and_copies(block: bytes, expected: bytes) -> None:
-    """Each kind of element that the format has gives its bytes."""
+def test_s2_literals_and_copies_are_decompressed(block: bytes, expected: bytes) -> None:
+    """Each kind of element in the format decompresses to the expected bytes."""
     assert decompress(block) == expected
 
 
@@ -70,15 +70,15 @@ def test_texts_and_copies(block: bytes, expected: bytes) -> None:
         (b"\xff\x06\x00\x00foobar", "s2: corrupt input"),
     ],
 )
-def test_what_is_no_stream_is_refused(data: bytes, fault: str) -> None:
-    """Whatever is broken is refused, in the real server's words."""
+def test_corrupt_s2_stream_is_rejected_with_nats_server_text(data: bytes, fault: str) -> None:
+    """Corrupt input is rejected with nats-server's error text."""
     with pytest.raises(CorruptData) as caught:
         S2Reader().feed(data)
     assert str(caught.value) == fault
 
 
-def test_what_ends_too_early_is_refused() -> None:
-    """A frame, or an archive, that is not complete is noticed at the end."""
+def test_truncated_frame_or_archive_is_rejected() -> None:
+    """An incomplete frame or archive is detected at the end of the input."""
     frames, records = S2Reader(), ArchiveReader()
     records.feed(frames.feed(BACKUP[:-1]))
     with pytest.raises(CorruptData, match="corrupt input"):
@@ -90,8 +90,8 @@ def test_what_ends_too_early_is_refused() -> None:
         records.end()
 
 
-def test_backups_of_older_releases_are_refused_by_name() -> None:
-    """Another archive, as releases before 2.15 made it, is refused as what it is."""
+def test_backup_from_before_2_15_is_rejected_as_unsupported() -> None:
+    """The archive format of releases before 2.15 is rejected with an error that names it."""
     with pytest.raises(CorruptData, match=r"before 2\.15 are not supported by refjs"):
         ArchiveReader().feed(b"meta.inf" + bytes(504))
     with pytest.raises(CorruptData, match="invalid archive"):

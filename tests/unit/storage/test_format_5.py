@@ -24,7 +24,7 @@ def written(disk: MemoryDisk, directory: str, data: bytes) -> list[int]:
 
 
 @pytest.mark.req("STR-SEQ-004")
-def test_a_record_of_another_stream_is_damage() -> None:
+def test_record_from_another_stream_is_detected_as_corrupt() -> None:
     """A misdirected write is detected even if it lands at the same offset and has the expected number."""
     disk = MemoryDisk()
     written(disk, "a", b"mine")
@@ -39,7 +39,7 @@ def test_a_record_of_another_stream_is_damage() -> None:
 
 
 @pytest.mark.req("STR-SEQ-004")
-def test_a_record_at_another_offset_is_damage() -> None:
+def test_record_at_the_wrong_offset_is_detected_as_corrupt() -> None:
     """A misdirected write within one file cannot give a message another message's body."""
     disk = MemoryDisk()
     _, first, second = written(disk, "a", b"mine")
@@ -50,7 +50,7 @@ def test_a_record_at_another_offset_is_damage() -> None:
 
 @pytest.mark.req("CLU-REC-006")
 @pytest.mark.parametrize("is_whole_file", [False, True])
-def test_data_of_another_log_is_damage(*, is_whole_file: bool) -> None:
+def test_data_from_another_raft_log_is_detected_as_corrupt(*, is_whole_file: bool) -> None:
     """Neither a record nor a checkpoint of another Raft group is accepted."""
     disk, begin = MemoryDisk(), 0
     for name in ("a", "b"):
@@ -64,7 +64,7 @@ def test_data_of_another_log_is_damage(*, is_whole_file: bool) -> None:
 
 
 @given(st.lists(st.binary(min_size=5, max_size=5), min_size=1, max_size=20), st.booleans())
-def test_an_index_page_is_decoded_as_it_was(rows: list[bytes], deflate: bool) -> None:  # noqa: FBT001 - generated
+def test_index_page_encoding_round_trips(rows: list[bytes], deflate: bool) -> None:  # noqa: FBT001 - generated
     """Any rows survive the encoding."""
     assert decode_page(encode_page(b"".join(rows), 5, deflate=deflate), 5) == b"".join(rows)
 
@@ -104,7 +104,7 @@ def readable(disk: MemoryDisk, cipher: Cipher | None, records: dict[int, tuple[i
 
 @pytest.mark.req("STR-CFG-021")
 @pytest.mark.parametrize("key", ["", "secret"])
-def test_a_compressed_segment_keeps_its_locations(key: str) -> None:
+def test_compressed_segment_keeps_its_record_locations(key: str) -> None:
     """It is much smaller even if it is encrypted, and its checkpoint can still stand in for a damaged newer one."""
     cipher = Keys().cipher(key, "s")
     disk, records = compressed(cipher)

@@ -1,4 +1,4 @@
-"""A log in segments is opened again, whatever a crash or the disk made of its newest file."""
+"""A segmented log can be reopened, whatever a crash or the disk has done to its newest file."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from refjs.storage.segments import Hole, Opened, Segments
 from tests.support.failing_disk import FailingDisk
 
 HEADER: Final = 40
-"""How many bytes a file begins with, whatever its preface is."""
+"""The size of a file's header in bytes, whatever its preface is."""
 ENTRIES: Final = {index: b"%d" % index * index for index in range(1, 8)}
 
 
 def three_files() -> tuple[MemoryDisk, int]:
-    """Return a disk with the entries 1 to 3, 4 to 5, and 6 to 7; and where in the last file the records begin."""
+    """Return a disk with files of the entries 1 to 3, 4 to 5 and 6 to 7, and the last file's first record offset."""
     disk, begin = MemoryDisk(), 0
     segments = Segments(disk, "s")
     assert segments.open().is_new
@@ -47,7 +47,7 @@ def between(first: int, last: int) -> dict[int, bytes]:
 
 
 def goes_on(disk: MemoryDisk, segments: Segments, last: int) -> None:
-    """Check that what is written after a start is read at the next one, behind ``last``."""
+    """Check that entries written after ``last`` following a restart are read at the next restart."""
     segments.append(last + 1, b"new")
     segments.roll(b"later")
     segments.append(last + 2, b"newer")
@@ -56,8 +56,8 @@ def goes_on(disk: MemoryDisk, segments: Segments, last: int) -> None:
     assert (found.checkpoint, found.first_index, entries, found.holes) == (b"later", last + 2, {last + 2: b"newer"}, [])
 
 
-def test_a_newest_file_that_was_cut_anywhere_costs_what_was_cut() -> None:
-    """Cut before its first record the file goes, and the one before it is read; cut later it keeps whole records."""
+def test_truncating_the_newest_file_loses_only_the_truncated_records() -> None:
+    """A file cut before its first record is deleted, and the previous one is read. A later cut keeps whole records."""
     whole, begin = three_files()
     newest = whole.read("s/00000003.seg")
     for size in range(len(newest) + 1):
@@ -77,8 +77,8 @@ def test_a_newest_file_that_was_cut_anywhere_costs_what_was_cut() -> None:
         goes_on(disk, segments, segments.next_index - 1)
 
 
-def test_a_newest_file_whose_beginning_is_damaged_costs_nothing() -> None:
-    """Its records are read behind those of the file before it, and it stays as it is; without a header for ever."""
+def test_corrupt_start_of_the_newest_file_loses_no_entry() -> None:
+    """Its records are read after those of the previous file. It is left unchanged, forever if its header is corrupt."""
     whole, begin = three_files()
     for at in range(begin):
         disk = whole.fork()
@@ -95,8 +95,8 @@ def test_a_newest_file_whose_beginning_is_damaged_costs_nothing() -> None:
         goes_on(disk, segments, 7)
 
 
-def test_behind_a_damaged_header_numbers_in_the_preface_are_no_records() -> None:
-    """The first entry is found also where the state before it is full of its number, and where it is damaged, too."""
+def test_checkpoint_bytes_are_not_taken_for_records_after_a_bad_header() -> None:
+    """The first entry is found even if the checkpoint before it is full of its index, or is skipped if corrupt."""
     disk = MemoryDisk()
     segments = Segments(disk, "s")
     segments.open()
@@ -112,8 +112,8 @@ def test_behind_a_damaged_header_numbers_in_the_preface_are_no_records() -> None
         assert [*reopened(disk)[2]] == left
 
 
-def test_a_log_goes_on_from_a_state_that_is_kept_elsewhere() -> None:
-    """What that state knows is read at its place; the rest goes, and no place is given a second time."""
+def test_resume_from_an_external_checkpoint_never_reuses_a_location() -> None:
+    """Data that the checkpoint refers to stays readable, the rest is deleted, and no location is reused."""
     disk = MemoryDisk()
     segments, pieces = Segments(disk, "s"), dict[int, bytes]()
     for data in (b"one", b"two", b"three"):
@@ -129,7 +129,7 @@ def test_a_log_goes_on_from_a_state_that_is_kept_elsewhere() -> None:
     unknown.append(segments.put(b"unknown, too"))
     segments.flush()
 
-    for _ in range(2):  # the second time what was begun by the first is unknown
+    for _ in range(2):  # the second time, the checkpoint does not know the file that the first time started
         segments.put(b"gathered, and given up")
         segments.resume(Reader(known.done()))
         assert {position: segments.read(position) for position in pieces} == {
@@ -147,8 +147,8 @@ def test_a_log_goes_on_from_a_state_that_is_kept_elsewhere() -> None:
     assert again.put(b"new") > max(unknown)
 
 
-def test_what_is_erased_is_read_no_more() -> None:
-    """Of an older file one piece is overwritten and nothing else, also where it was read just before."""
+def test_erasing_a_record_zeroes_it_and_keeps_its_neighbours() -> None:
+    """Only the one record in an older file is overwritten, even if it was read just before."""
     disk = MemoryDisk()
     segments = Segments(disk, "s")
     segments.roll(b"")
@@ -173,8 +173,8 @@ class CountingDisk(FailingDisk):
         return super().read_part(name, at, size)
 
 
-def test_who_reads_on_asks_the_disk_now_and_then() -> None:
-    """Several readers, each in a file of its own, get most of what they want from what was read before."""
+def test_sequential_reads_are_served_mostly_from_read_ahead() -> None:
+    """Several readers, each in its own file, get most of their records from data that was already read."""
     disk = CountingDisk()
     segments = Segments(disk, "s")
     positions: list[list[int]] = []
@@ -192,11 +192,11 @@ def test_who_reads_on_asks_the_disk_now_and_then() -> None:
     assert disk.reads == 0
 
 
-def test_a_file_is_no_better_than_the_end_of_the_one_before_it() -> None:
-    """Where a crash has kept a newest file and not all that its state needs, the state before it is read instead."""
+def test_previous_checkpoint_is_used_if_the_previous_file_is_truncated() -> None:
+    """If a crash keeps the newest file but not all that its checkpoint needs, the previous checkpoint is used."""
     whole, begin = three_files()
     size = len(whole.read("s/00000002.seg"))
-    for cut in range(27):  # of the last entry, which is 26 bytes long
+    for cut in range(27):  # bytes cut from the last entry, which is 26 bytes long
         disk = whole.fork()
         disk.truncate("s/00000002.seg", size - cut)
         _, found, entries = reopened(disk)
@@ -209,15 +209,15 @@ def test_a_file_is_no_better_than_the_end_of_the_one_before_it() -> None:
     disk.truncate("s/00000003.seg", begin)  # nothing was written to it yet
     _, found, entries = reopened(disk)
     assert (found.checkpoint, [*entries], found.holes) == (b"after 3", [4], [])
-    for left in (1, HEADER):  # then the state of the second file is gone, too
+    for left in (1, HEADER):  # these cuts also destroy the second file's checkpoint
         disk = whole.fork()
         disk.truncate("s/00000002.seg", left)
         assert reopened(disk)[1].checkpoint == b""
 
 
 @pytest.mark.parametrize("is_written", [False, True])
-def test_nothing_is_read_from_the_middle_of_a_record(*, is_written: bool) -> None:
-    """A place at which no record begins holds nothing, whether what is there was written already or not."""
+def test_read_from_the_middle_of_a_record_fails(*, is_written: bool) -> None:
+    """A location at which no record starts cannot be read, whether or not the data has been flushed."""
     segments = Segments(MemoryDisk(), "s")
     segments.open()
     segments.roll(b"")
@@ -230,8 +230,8 @@ def test_nothing_is_read_from_the_middle_of_a_record(*, is_written: bool) -> Non
             segments.read(position)
 
 
-def test_a_file_under_the_name_of_another_brings_nothing_twice() -> None:
-    """Its number says that it does not belong there, and so do those of its entries."""
+def test_segment_copied_over_another_yields_no_duplicate_entries() -> None:
+    """The file's number and the indexes of its entries both show that it does not belong there."""
     disk, _ = three_files()
     disk.replace("s/00000003.seg", disk.read("s/00000002.seg"))
     _, found, entries = reopened(disk)
@@ -241,8 +241,8 @@ def test_a_file_under_the_name_of_another_brings_nothing_twice() -> None:
 
 
 @pytest.mark.parametrize("is_there", [False, True])
-def test_a_file_that_the_disk_lost_as_a_whole_costs_what_was_in_it(*, is_there: bool) -> None:
-    """That was no crash, and the newest state is as good as ever."""
+def test_losing_a_whole_older_file_keeps_the_newest_checkpoint(*, is_there: bool) -> None:
+    """A crash cannot cause such a loss, so the newest checkpoint is still valid."""
     disk, _ = three_files()
     if is_there:
         disk.truncate("s/00000002.seg", 0)
@@ -252,8 +252,8 @@ def test_a_file_that_the_disk_lost_as_a_whole_costs_what_was_in_it(*, is_there: 
     assert (found.checkpoint, [*entries], found.holes) == (b"after 5", [6, 7], [])
 
 
-def test_files_of_which_nothing_is_in_use_go_with_the_next_start() -> None:
-    """Those that a crash has kept from being removed are removed then, and all others stay."""
+def test_unused_segments_are_deleted_at_the_next_start() -> None:
+    """Unused files that a crash left behind are deleted at startup, and all other files stay."""
     disk = MemoryDisk()
     segments = Segments(disk, "s")
     kept = 0
@@ -275,8 +275,8 @@ def test_files_of_which_nothing_is_in_use_go_with_the_next_start() -> None:
 
 
 @pytest.mark.parametrize("left", [HEADER - 1, HEADER, HEADER + 1])
-def test_a_log_begins_with_its_first_header(left: int) -> None:
-    """Where a crash has left that and nothing else, the log is there, and empty; without it there was none yet."""
+def test_log_exists_once_its_first_header_is_complete(left: int) -> None:
+    """If a crash leaves only the header, the log exists and is empty. Without a whole header, the log is new."""
     disk = MemoryDisk()
     segments = Segments(disk, "s")
     segments.open()
@@ -287,8 +287,8 @@ def test_a_log_begins_with_its_first_header(left: int) -> None:
     assert (found.is_new, found.entries, found.holes) == (left < HEADER, [], [])
 
 
-def test_a_segment_of_which_more_is_released_than_was_in_use_is_kept() -> None:
-    """Only a damaged index brings that about; the counts can still be written, and nothing there is deleted."""
+def test_segment_with_more_released_than_claimed_is_not_deleted() -> None:
+    """Only a corrupt index causes this. The usage counts can still be written, and the segment is not deleted."""
     usage, position = SegmentUsage(), 1 << SEGMENT_SHIFT
     usage.claim(position, 10)
     usage.close(1, 100)
