@@ -1,4 +1,4 @@
-"""What an ack settles, and when a consumer is said to have heard of one (CON-ACK)."""
+"""Which messages an ack settles, and when it updates the ack floor's ``last_active`` (CON-ACK)."""
 
 from __future__ import annotations
 
@@ -12,21 +12,21 @@ from tests.unit.consumer.test_reset import consumer_at, deliver
 
 
 def ack(consumer: Consumer, seq: Seq, consumer_seq: Seq, second: int) -> list[Seq]:
-    """Acknowledge a message at ``second``; return what that settled."""
+    """Acknowledge a message at ``second``, and return the sequences that this settles."""
     settled = consumer.apply(Acknowledge(seq, consumer_seq, second * SECOND)).removed
     consumer.check_invariants()
     return settled
 
 
 def floor(consumer: Consumer) -> tuple[Seq, Seq, int]:
-    """Return the ack floor, and in which second an ack was heard of last."""
+    """Return the ack floor and the second of the last recorded ack."""
     found = consumer.ack_floor
     return found.consumer_seq, found.stream_seq, found.last_active // SECOND
 
 
 @pytest.mark.req("CON-ACK-002", "CON-ACK-016")
 def test_an_explicit_ack_settles_one_message() -> None:
-    """Pending, given up or settled before: the stream may let go of it; what was not delivered stays."""
+    """An ack releases a pending, exhausted or already settled message to the stream, but not an undelivered one."""
     consumer = consumer_at()
     deliver(consumer, 1, 2, 3)
     consumer.apply(ExhaustDeliveries(2, SECOND))
@@ -39,8 +39,8 @@ def test_an_explicit_ack_settles_one_message() -> None:
 
 @pytest.mark.req("CON-ACK-002", "CON-ACK-003")
 @pytest.mark.parametrize("policy", [AckPolicy.ALL, AckPolicy.FLOW_CONTROL])
-def test_an_ack_of_all_settles_what_was_delivered_before(policy: AckPolicy) -> None:
-    """One that names another delivery changes nothing, and of one that lies ahead only flow control hears."""
+def test_ack_all_settles_every_earlier_delivery(policy: AckPolicy) -> None:
+    """An ack that names another delivery changes nothing. Only flow control records an ack that lies ahead."""
     config = ConsumerConfig(name="C", ack_policy=policy, ack_wait=30 * SECOND)
     consumer = Consumer("C", config, 0, Start(1, 10, []))
     deliver(consumer, 1, 2, 3, 4)
@@ -59,8 +59,8 @@ def due(consumer: Consumer) -> list[Seq]:
 
 
 @pytest.mark.req("CON-ACK-005")
-def test_what_is_refused_comes_again_in_the_order_of_its_time() -> None:
-    """At once or after a delay; what is put back goes behind the others, and what is not pending is not refused."""
+def test_redeliveries_after_nak_are_ordered_by_due_time() -> None:
+    """A NAK applies at once or after its delay, and only to a pending message. A requeued message goes last."""
     consumer = consumer_at()
     deliver(consumer, 1, 2, 3, 4)
     for entry, expected in (

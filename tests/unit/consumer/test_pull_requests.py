@@ -1,4 +1,4 @@
-"""What is said to pull requests that are refused, and which of them may wait."""
+"""Pull requests: the statuses of rejected requests, and which requests may wait."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ NOT_PINNED = "400 Bad Request - Not a Pinned Client Priority consumer"
         (PullDemand(2, error="why"), "400 Bad Request - why"),
     ],
 )
-def test_a_request_may_ask_for_all_that_the_limits_allow(demand: PullDemand, refusal: str) -> None:
-    """The first demand that is greater than its limit is named; where there are no limits any demand will do."""
+def test_pull_above_a_consumer_limit_is_rejected_naming_the_limit(demand: PullDemand, refusal: str) -> None:
+    """The status names the first limit that is exceeded. A consumer without limits accepts any valid request."""
     assert refusal_of(demand, LIMITED).decode() == refusal
     assert refusal_of(demand, ConsumerConfig(name="C")).decode() == (refusal if demand.error else "")
 
@@ -58,10 +58,10 @@ def test_a_request_may_ask_for_all_that_the_limits_allow(demand: PullDemand, ref
         (PriorityPolicy.PRIORITIZED, PullDemand(), ""),
     ],
 )
-def test_a_request_says_of_itself_what_the_policy_asks_for(
+def test_pull_options_are_validated_against_the_priority_policy(
     policy: PriorityPolicy, demand: PullDemand, refusal: str
 ) -> None:
-    """Each policy has its own wishes, and a request that is no JSON needs no group."""
+    """Each priority policy allows its own options, and a request that is not JSON needs no group."""
     config = ConsumerConfig(name="C", priority_policy=policy, priority_groups=["g"])
     found = refusal_of(demand, config).decode()
     assert found.endswith(refusal)
@@ -69,7 +69,7 @@ def test_a_request_says_of_itself_what_the_policy_asks_for(
 
 
 def pull(client: VirtualClient, inbox: bytes, **demand: object) -> list[str]:
-    """Ask consumer C for messages; return the statuses and payloads that come at once, whatever inbox they go to."""
+    """Send a pull request to consumer C, and return the statuses and payloads that arrive at once on any inbox."""
     client.send(wire.pub(b"$JS.API.CONSUMER.MSG.NEXT.S.C", json.dumps(demand).encode(), inbox))
     return said(client)
 
@@ -83,7 +83,7 @@ def said(client: VirtualClient) -> list[str]:
 
 
 def consumer(server: VirtualServer, **config: object) -> VirtualClient:
-    """Return a client that listens to inboxes below ``in``, with the stream S and its consumer C."""
+    """Create the stream S and its consumer C, and return a client that subscribes to ``in.*``."""
     client = connect(server)
     ask(client, "STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "storage": "memory"})
     whole = {"name": "C", "ack_policy": "explicit", **config}
@@ -93,8 +93,8 @@ def consumer(server: VirtualServer, **config: object) -> VirtualClient:
 
 
 @pytest.mark.req("CON-PUL-011", "CON-PUL-013")
-def test_a_client_that_left_keeps_its_place_for_a_second() -> None:
-    """A full queue is looked through only where no request has joined it, or was served, for a second."""
+def test_abandoned_pull_counts_towards_max_waiting_for_a_second() -> None:
+    """A full queue is scanned for abandoned requests only if none has joined it or been served for a second."""
     server = VirtualServer()
     client, gone = consumer(server, max_waiting=1), connect(server)
     full = ["409 Exceeded MaxWaiting"]
@@ -119,8 +119,8 @@ def test_a_client_that_left_keeps_its_place_for_a_second() -> None:
 
 
 @pytest.mark.req("CON-PUL-007", "CON-PUL-013")
-def test_a_client_that_left_wants_no_messages() -> None:
-    """A request that would not wait is sent away because of others only while these listen."""
+def test_no_wait_pull_ignores_waiting_pulls_of_disconnected_clients() -> None:
+    """A ``no_wait`` request gets "Requests Pending" only while the other waiting requests still have interest."""
     server = VirtualServer()
     client, gone = consumer(server, max_ack_pending=1), connect(server)
     client.send(wire.pub(b"s", b"m") * 2)
@@ -135,10 +135,10 @@ def test_a_client_that_left_wants_no_messages() -> None:
 
 
 @pytest.mark.req("CON-PRI-003", "CON-PRI-004", "CON-PRI-006")
-def test_a_pinned_client_is_told_of() -> None:
-    """An advisory names it, info too while the policy is that of pinned clients, and another one says when it ends.
+def test_pin_and_unpin_are_reported_in_advisories_and_info() -> None:
+    """One advisory reports the pin and another its end. Info shows the pin while the policy is ``pinned_client``.
 
-    That is when it has not asked for the time that is configured.
+    The pin ends when the client has not pulled for the configured timeout.
     """
     server = VirtualServer()
     policy = {"priority_policy": "pinned_client", "priority_groups": ["g"], "priority_timeout": 5 * SECOND}
@@ -155,7 +155,7 @@ def test_a_pinned_client_is_told_of() -> None:
     assert shown.startswith(f'[{{"group": "g", "pinned_client_id": "{pinned["pinned_id"]}"')
     assert pull(client, b"in.b", batch=1, group="g", id="x") == ["423 Nats-Pin-Id mismatch"]
     server.advance(3 * SECOND)
-    assert pull(client, b"in.c", batch=1, group="g", id=pinned["pinned_id"]) == []  # and so it is pinned for longer
+    assert pull(client, b"in.c", batch=1, group="g", id=pinned["pinned_id"]) == []  # this extends the pin
     config = {"name": "C", "ack_policy": "explicit"}
     assert "priority_groups" not in ask(client, "CONSUMER.CREATE.S.C", {"stream_name": "S", "config": config})
     server.advance(5 * SECOND - 1)
@@ -166,8 +166,8 @@ def test_a_pinned_client_is_told_of() -> None:
 
 @pytest.mark.req("CON-PRI-003", "CON-PRI-004")
 @pytest.mark.parametrize("policy", [{}, {"priority_policy": "overflow", "priority_groups": ["g"]}])
-def test_a_pinned_client_that_waits_is_served_under_another_policy(policy: dict[str, object]) -> None:
-    """It gets the next message, too, which names no client any more."""
+def test_pinned_clients_waiting_pull_is_served_after_a_policy_change(policy: dict[str, object]) -> None:
+    """The waiting request gets the next message, which no longer has a pin header."""
     client = consumer(VirtualServer(), priority_policy="pinned_client", priority_groups=["g"], priority_timeout=SECOND)
     client.send(wire.pub(b"s", b"m"))
     assert pull(client, b"in.a", batch=2, group="g") == ["m"]
@@ -179,8 +179,8 @@ def test_a_pinned_client_that_waits_is_served_under_another_policy(policy: dict[
 
 @pytest.mark.req("CON-PUL-007", "CON-PUL-008", "CON-DLV-008")
 @pytest.mark.parametrize("expires", [{}, {"expires": 9 * SECOND}], ids=["no time", "nine seconds"])
-def test_a_message_that_a_replay_holds_back_counts_as_there(expires: dict[str, int]) -> None:
-    """A request that would not wait gets it when its time comes, and is sent away behind the last one."""
+def test_no_wait_pull_waits_for_a_message_delayed_by_original_replay(expires: dict[str, int]) -> None:
+    """A ``no_wait`` request gets the delayed message when it is due, and a 404 after the last message."""
     server = VirtualServer()
     client = consumer(server)
     for _ in range(2):
@@ -196,8 +196,8 @@ def test_a_message_that_a_replay_holds_back_counts_as_there(expires: dict[str, i
 
 @pytest.mark.req("CON-PUL-010")
 @pytest.mark.parametrize("waits", [False, True], ids=["wants none", "wants two"])
-def test_a_heartbeat_tells_how_far_was_searched(*, waits: bool) -> None:
-    """It names the last message that was passed over, and not one that the request will not have yet."""
+def test_heartbeat_reports_the_last_sequence_skipped_by_the_filter(*, waits: bool) -> None:
+    """The heartbeat names the last skipped message, and not a matching one that the request cannot get yet."""
     server = VirtualServer()
     client = consumer(server)
     ask(client, "STREAM.UPDATE.S", {"name": "S", "subjects": ["s", "t"]})

@@ -1,4 +1,4 @@
-"""What a consumer makes of a message that leaves its stream (CON-PRG)."""
+"""How a consumer handles the removal of a message from its stream (CON-PRG)."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ from tests.unit.consumer.test_reset import consumer_at, deliver
 
 
 def remove(consumer: Consumer, seq: Seq, *, purged: bool = False) -> tuple[Seq, Seq, int, int] | None:
-    """Remove a message; return what was under way of it."""
+    """Remove a message, and return the details of its pending delivery, if any."""
     gone = consumer.removed(StoredMessage(seq, 0, b"a", 0, b""), 9 * SECOND, purged=purged)
     consumer.check_invariants()
     return None if gone is None else (gone.seq, gone.consumer_seq, gone.deliveries, gone.pending)
 
 
 @pytest.mark.req("CON-PRG-004")
-def test_what_was_under_way_is_settled_and_told() -> None:
-    """A pending message is given back with the numbers of its last delivery, and the ack floor passes it."""
+def test_removed_pending_message_is_reported_and_advances_the_ack_floor() -> None:
+    """A pending message is returned with the numbers of its last delivery, and the ack floor moves past it."""
     consumer = consumer_at()
     deliver(consumer, 1, 2)
     deliver(consumer, 1)
@@ -32,8 +32,8 @@ def test_what_was_under_way_is_settled_and_told() -> None:
 
 
 @pytest.mark.req("CON-PRG-004")
-def test_what_was_not_delivered_waits_no_more() -> None:
-    """A message that was still to come is counted no longer, and was never heard of."""
+def test_removed_undelivered_message_reduces_num_pending() -> None:
+    """A removed message that was not yet delivered is no longer counted, and does not update ``last_active``."""
     consumer = consumer_at()
     deliver(consumer, 1)
     assert remove(consumer, 3) is None
@@ -42,8 +42,8 @@ def test_what_was_not_delivered_waits_no_more() -> None:
 
 @pytest.mark.req("CON-PRG-004", "CON-ACK-012")
 @pytest.mark.parametrize("purged", [False, True])
-def test_what_was_given_up_is_forgotten(*, purged: bool) -> None:
-    """It was pending no more; only where it is not purged the consumer is said to have heard of it."""
+def test_removed_message_past_max_deliver_is_forgotten(*, purged: bool) -> None:
+    """The message was no longer pending. Its removal updates ``last_active`` unless it was purged."""
     consumer = consumer_at()
     deliver(consumer, 1)
     consumer.apply(ExhaustDeliveries(1, SECOND))

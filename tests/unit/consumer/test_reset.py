@@ -1,4 +1,4 @@
-"""A consumer that is reset begins anew, whatever was under way (CON-RST)."""
+"""A consumer reset starts delivery afresh, whatever was in flight (CON-RST)."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ def consumer_at(start: Seq = 1) -> Consumer:
 
 
 def deliver(consumer: Consumer, *seqs: Seq, revision: int | None = None) -> list[tuple[Seq, Seq, int]]:
-    """Deliver ``seqs``; return which went out, with the consumer's sequence and how often each was delivered."""
+    """Deliver ``seqs``, and return the stream sequence, consumer sequence and count of each delivery."""
     applied = consumer.apply(Deliver([*seqs], SECOND, consumer.revision if revision is None else revision))
     return [(each.seq, each.consumer_seq, each.deliveries) for each in applied.deliveries]
 
 
 @pytest.mark.req("CON-RST-001")
-def test_a_reset_forgets_what_is_pending() -> None:
-    """What waits for its ack, is due again or was given up comes again as if for the first time, and only then."""
+def test_reset_clears_pending_messages_and_delivery_counts() -> None:
+    """Pending, due and exhausted messages are not redelivered, but are delivered again as if for the first time."""
     consumer = consumer_at()
     deliver(consumer, 1, 2, 3, 4)
     deliver(consumer, 2)
@@ -36,15 +36,15 @@ def test_a_reset_forgets_what_is_pending() -> None:
     assert (consumer.outstanding(), consumer.deliveries) == ([], {})
     late = consumer.apply(AdvanceTime(100 * SECOND))
     assert (late.deliveries, late.removed, late.exhausted) == ([], [], [])
-    assert deliver(consumer, 1, revision=before) == []  # which was picked before the reset
+    assert deliver(consumer, 1, revision=before) == []  # this delivery was chosen before the reset
     assert deliver(consumer, 1, 2, 3, 4) == [(seq, seq, 1) for seq in (1, 2, 3, 4)]
     assert (consumer.ack_floor.consumer_seq, consumer.ack_floor.stream_seq) == (0, 0)
 
 
 @pytest.mark.req("CON-RST-003")
 @pytest.mark.parametrize(("seq", "settled"), [(1, []), (3, [2]), (9, [2])])
-def test_an_ack_from_before_a_reset_settles_what_comes_no_more(seq: Seq, settled: list[Seq]) -> None:
-    """It counts for a message below the next one, and not for one that is delivered again."""
+def test_ack_from_before_a_reset_counts_only_below_the_new_start(seq: Seq, settled: list[Seq]) -> None:
+    """An old ack settles a message below the next sequence, but not one that will be delivered again."""
     consumer = consumer_at()
     deliver(consumer, 1, 2, 3)
     consumer.apply(Reset(seq, SECOND))
@@ -71,10 +71,10 @@ def test_an_ack_from_before_a_reset_settles_what_comes_no_more(seq: Seq, settled
         ([5, 6, 7], [], [5, 6, 7], 8),
     ],
 )
-def test_a_reset_without_a_sequence_begins_behind_what_is_settled(
+def test_reset_without_a_sequence_starts_after_the_settled_messages(
     delivered: list[Seq], acked: list[Seq], given_up: list[Seq], begins: Seq
 ) -> None:
-    """The first message that still waits for its ack comes first; one that was given up does not come by itself."""
+    """Delivery resumes at the first unacknowledged message. An exhausted message does not hold the start back."""
     consumer = consumer_at(5)
     deliver(consumer, *delivered)
     for seq in acked:
@@ -90,8 +90,8 @@ def test_a_reset_without_a_sequence_begins_behind_what_is_settled(
 
 
 @pytest.mark.req("CON-RST-001", "CON-POS-014")
-def test_a_reset_looks_again_through_what_was_looked_through_in_vain() -> None:
-    """As long as nothing was delivered, a consumer begins again where it began."""
+def test_reset_before_any_delivery_rewinds_past_skipped_messages() -> None:
+    """If nothing has been delivered, a reset returns the consumer to its original start."""
     consumer = consumer_at(1)
     consumer.apply(Skip(7, SECOND, consumer.revision))
     assert consumer.next_seq == 7
@@ -100,8 +100,8 @@ def test_a_reset_looks_again_through_what_was_looked_through_in_vain() -> None:
 
 
 @pytest.mark.req("CON-RST-001")
-def test_a_reset_forgets_what_was_to_come_first() -> None:
-    """A consumer that began with the last message of each subject goes on with every message."""
+def test_reset_drops_the_last_per_subject_start_list() -> None:
+    """A consumer that started with the last message of each subject delivers every message after a reset."""
     config = ConsumerConfig(name="C", ack_policy=AckPolicy.EXPLICIT, ack_wait=30 * SECOND)
     consumer = Consumer("C", config, 0, Start(10, 2, [2, 5]))
     consumer.apply(Reset(0, SECOND))

@@ -1,4 +1,4 @@
-"""A stream whose leader has a clock that is behind the times of its messages."""
+"""A stream whose leader's clock is behind the timestamps of its messages."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from tests.support.virtual_api import ask, connect
 
 
 @pytest.mark.req("STR-SCH-005", "STR-SEQ-006")
-def test_what_a_schedule_fires_is_not_older_than_a_publish_on_its_way() -> None:
-    """Times never fall along the stream (P13), though the publish before was not committed when the schedule fired."""
+def test_scheduled_message_is_not_older_than_an_in_flight_publish() -> None:
+    """Timestamps never decrease (P13), even if the previous publish was uncommitted when the schedule fired."""
     net = cluster()
     config = {"name": "S", "subjects": ["s.*"], "num_replicas": 3, "allow_msg_schedules": True}
     net.connect("n1").api("STREAM.CREATE.S", config)
@@ -43,14 +43,14 @@ def test_what_a_schedule_fires_is_not_older_than_a_publish_on_its_way() -> None:
 
 
 @pytest.mark.req("STR-SDM-001", "STR-SEQ-006")
-def test_a_marker_is_not_older_than_the_message_before_it() -> None:
-    """A message is too old by a clock that was set back, too, and its marker comes behind a later publish (P13)."""
+def test_delete_marker_is_not_older_than_the_message_before_it() -> None:
+    """A message also expires by a clock that was set back, and its marker is stamped after a later publish (P13)."""
     disk = MemoryDisk()
     server = VirtualServer(disk=disk)
     began, client = server.now, connect(server)
     config = {"name": "S", "subjects": ["s.*"], "max_age": SECOND, "subject_delete_marker_ttl": MINUTE}
     ask(client, "STREAM.CREATE.S", config)
-    for subject, wait in ((b"s.first", 10), (b"s.second", 1_190), (b"s.third", 0)):  # expiry rests after the first
+    for subject, wait in ((b"s.first", 10), (b"s.second", 1_190), (b"s.third", 0)):  # expiry pauses after the first
         client.send(wire.pub(subject, b""))
         server.advance(wait * MILLISECOND)
     after = VirtualServer(now=began + 1_050 * MILLISECOND, disk=disk)

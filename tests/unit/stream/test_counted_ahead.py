@@ -1,4 +1,4 @@
-"""What waits for a new consumer is counted in parts, and is right whatever happens meanwhile."""
+"""A new consumer's pending count is computed incrementally, and is correct despite concurrent changes."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ _SUBJECTS: Final = 10
 @pytest.mark.req("CON-POS-004", "CON-POS-009")
 @pytest.mark.parametrize("storage", ["memory", "file"])
 @pytest.mark.long
-def test_a_consumer_in_the_middle_of_a_large_stream_lets_others_be_served(storage: str) -> None:
-    """Its answer comes some turns later, and counts neither what went in between nor leaves out what came."""
+def test_new_consumers_pending_count_is_incremental_and_exact(storage: str) -> None:
+    """The response comes a few turns later. It excludes messages deleted meanwhile, and includes new ones."""
     server = VirtualServer(BrokerOptions(incremental=True), disk=MemoryDisk())
     client = connect(server)
     ask(client, "STREAM.CREATE.S", {"name": "S", "subjects": ["s.*"], "storage": storage})
@@ -36,7 +36,7 @@ def test_a_consumer_in_the_middle_of_a_large_stream_lets_others_be_served(storag
     while not (answers := received(client)):
         turns += 1
         if turns == 1:
-            for seq in (4, 1004, 1005, _MANY - 6):  # of s.3 twice in the consumer's reach, and once before it
+            for seq in (4, 1004, 1005, _MANY - 6):  # on s.3, two are within the consumer's range and one is before it
                 ask(client, "STREAM.MSG.DELETE.S", {"seq": seq})
             client.send(wire.pub(b"s.5", b"new"))
         server.advance(1)

@@ -17,7 +17,7 @@ ANY_SIZE = st.one_of(st.integers(), st.integers(3_000, 13_000).map(lambda digits
 
 @pytest.mark.req("STR-CTR-001")
 @given(ANY_SIZE, ANY_SIZE)
-def test_sums_have_any_size(last: int, increment: int) -> None:
+def test_counter_sum_is_exact_for_integers_of_any_size(last: int, increment: int) -> None:
     """The sum is exact however many digits it has."""
     before = StoredMessage(1, 0, b"a", 0, b'{"val":"%b"}' % counter.write_integer(last))
     sum_ = counter.add(before, counter.write_integer(increment))
@@ -28,8 +28,8 @@ def test_sums_have_any_size(last: int, increment: int) -> None:
 
 @pytest.mark.req("STR-CTR-002")
 @pytest.mark.parametrize("payload", [b"", b"x", b"{}", b'{"val":5}', b'{"val":"x"}', b'{"value":"5"}'])
-def test_what_is_no_sum_is_not_added_to(payload: bytes) -> None:
-    """A counter whose last message holds no sum is broken."""
+def test_increment_fails_if_the_last_message_is_not_a_counter_value(payload: bytes) -> None:
+    """A counter whose last message holds no valid value cannot be incremented."""
     assert counter.add(StoredMessage(1, 0, b"a", 0, payload), b"1") is None
 
 
@@ -44,8 +44,8 @@ def test_what_is_no_sum_is_not_added_to(payload: bytes) -> None:
     ],
     ids=["nested", "half a character", "a number", "a subject"],
 )
-def test_what_a_client_wrote_of_origins_counts_where_it_is_a_sum(written: bytes, kept: bytes) -> None:
-    """A copied sum is added to a client's, whatever that one's header says of the origins."""
+def test_sourced_counter_keeps_only_valid_entries_of_the_sources_header(written: bytes, kept: bytes) -> None:
+    """A sourced value is added to a client's value, whatever the client's header says about the sources."""
     block = headers.build(b"", [(HEADER, written)])
     last = StoredMessage(1, 0, b"a", len(block), block + b'{"val":"1"}')
     copied = headers.build(b"", [(b"Nats-Incr", b"2"), (b"Nats-Stream-Source", b"O 1 > > a")])

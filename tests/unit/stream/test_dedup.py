@@ -1,4 +1,4 @@
-"""The duplicate window as it is written down again and again."""
+"""The duplicate window, and its repeated serialization."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from refjs.stream.duplicate_window import DuplicateWindow
 
 
 def written(window: DuplicateWindow) -> bytes:
-    """Return what the window writes."""
+    """Return the serialized window."""
     writer = Writer()
     window.write(writer)
     return writer.done()
@@ -20,8 +20,8 @@ def written(window: DuplicateWindow) -> bytes:
 @pytest.mark.req("STR-DUP-004")
 @pytest.mark.parametrize("pause", [97, 400, 2600])
 @pytest.mark.long
-def test_a_window_is_written_as_if_for_the_first_time(pause: int) -> None:
-    """However many IDs came and went since it was written last, it reads back as what it is."""
+def test_window_round_trips_after_repeated_serialization(pause: int) -> None:
+    """However many IDs were added and expired since the last serialization, the window reads back unchanged."""
     window = DuplicateWindow(2500)
     for now in range(1, 8001):
         window.forget(now)
@@ -36,8 +36,8 @@ def test_a_window_is_written_as_if_for_the_first_time(pause: int) -> None:
 
 
 @pytest.mark.req("STR-DUP-002", "STR-RST-003")
-def test_an_id_has_a_window_of_its_own_behind_a_younger_one() -> None:
-    """An ID may be stored again once its window has passed, though the times before it in a backup are later."""
+def test_older_id_expires_even_behind_a_newer_one() -> None:
+    """An ID may be stored again after its window has passed, even if earlier IDs in a backup have later timestamps."""
     window = DuplicateWindow(10)
     window.remember(b"young", 1, 100)
     window.remember(b"old", 2, 50)
@@ -50,14 +50,14 @@ def test_an_id_has_a_window_of_its_own_behind_a_younger_one() -> None:
 
 @pytest.mark.req("STR-DUP-002", "STR-RST-003")
 @pytest.mark.parametrize("is_written", [False, True])
-def test_times_that_fell_pass_like_all_others(*, is_written: bool) -> None:
-    """Each ID is known exactly as long as its own window lasts, in whatever order a backup's times stood."""
+def test_ids_with_out_of_order_timestamps_expire_on_time(*, is_written: bool) -> None:
+    """Each ID is known for exactly its own window, whatever the order of the timestamps in a backup."""
     timestamps = {b"a": 100, b"b": 50, b"c": 70, b"d": 70, b"e": 120, b"f": 1}
     window = DuplicateWindow(60)
     for seq, (msg_id, timestamp) in enumerate(timestamps.items(), 1):
         window.remember(msg_id, seq, timestamp)
         if is_written:
-            window.forget(0)  # which is too early for any
+            window.forget(0)  # too early for any ID to expire
             again = DuplicateWindow.read(Reader(written(window)))
             assert {each: again.find(each, 121) for each in timestamps} == {
                 each: window.find(each, 121) for each in timestamps
@@ -74,8 +74,8 @@ def test_times_that_fell_pass_like_all_others(*, is_written: bool) -> None:
 
 
 @pytest.mark.req("STR-DUP-006", "STR-RST-003")
-def test_a_longer_window_brings_nothing_back_from_behind_a_younger_id() -> None:
-    """What is forgotten stays so when the window grows, also where a younger ID of a backup stands before it."""
+def test_longer_window_does_not_revive_ids_behind_a_newer_one() -> None:
+    """An expired ID stays expired when the window grows, even if a newer ID from a backup precedes it."""
     window = DuplicateWindow(10)
     for seq, (msg_id, timestamp) in enumerate({b"young": 100, b"old": 50, b"at the edge": 91}.items(), 1):
         window.remember(msg_id, seq, timestamp)
@@ -85,8 +85,8 @@ def test_a_longer_window_brings_nothing_back_from_behind_a_younger_id() -> None:
 
 
 @pytest.mark.req("STR-PRG-011")
-def test_what_was_written_is_not_encoded_again() -> None:
-    """Who purges a stream again and again has its state written each time, and holds nobody up by that."""
+def test_second_serialization_reuses_the_cached_encoding() -> None:
+    """Every purge writes the stream's state, so repeated purges must not block the server."""
     window = DuplicateWindow(1 << 60)
     for number in range(50_000):
         window.remember(b"message %d" % number, number, 1_700_000_000_000_000_000 + number)

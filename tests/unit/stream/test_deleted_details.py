@@ -1,4 +1,4 @@
-"""What is deleted in a large stream is listed in parts, as it was when a client asked."""
+"""A large stream's deleted sequences are listed incrementally, as of the time of the request."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _DELETED: Final = [each + 1 for each in range(_MANY) if each % _SUBJECTS == 3 or
 
 
 def _filled(storage: str) -> tuple[VirtualServer, VirtualClient]:
-    """Return a server with a stream that lacks one message in ten, and a long row of them."""
+    """Return a server with a stream in which every tenth message and one long run of messages are deleted."""
     server = VirtualServer(BrokerOptions(incremental=True), disk=MemoryDisk())
     client = connect(server)
     ask(client, "STREAM.CREATE.S", {"name": "S", "subjects": ["s.*"], "storage": storage})
@@ -45,7 +45,7 @@ def _filled(storage: str) -> tuple[VirtualServer, VirtualClient]:
 
 
 def _late(client: VirtualClient) -> list[MsgReceived]:
-    """Return, once, the answers that have arrived here, and not what others were told."""
+    """Return and clear the responses that have arrived, except those for other clients."""
     return [message for message in received(client) if message.subject != b"answer"]
 
 
@@ -59,8 +59,8 @@ def _state(payload: bytes) -> dict[str, object]:
 @pytest.mark.parametrize("storage", ["memory", "file"])
 @pytest.mark.parametrize("meanwhile", ["nothing", "deletions", "purge", "deletion of the stream"])
 @pytest.mark.long
-def test_what_is_deleted_is_listed_in_parts(storage: str, meanwhile: str) -> None:
-    """Others are served between the parts, and whatever they change, the answer shows the stream as it was."""
+def test_deleted_details_are_listed_incrementally_as_of_the_request(storage: str, meanwhile: str) -> None:
+    """Other clients are served between the steps, and their changes do not affect the response."""
     server, client = _filled(storage)
     other = connect(server)
     client.send(wire.pub(b"$JS.API.STREAM.INFO.S", _DETAILS, b"later.1"))
@@ -83,8 +83,8 @@ def test_what_is_deleted_is_listed_in_parts(storage: str, meanwhile: str) -> Non
 
 
 @pytest.mark.req("STR-INF-003")
-def test_a_client_that_does_not_wait_has_its_answers_in_their_order() -> None:
-    """What it asks behind a long list is answered after it, and what others ask is not kept waiting."""
+def test_pipelined_requests_are_answered_in_order_after_a_long_list() -> None:
+    """A client's later requests are answered after its long list, and other clients do not wait."""
     server, client = _filled("memory")
     other = connect(server)
     requests = [(b"STREAM.INFO.S", _DETAILS), (b"STREAM.INFO.S", b""), (b"STREAM.INFO.S", _DETAILS), (b"INFO", b"")]
@@ -101,8 +101,8 @@ def test_a_client_that_does_not_wait_has_its_answers_in_their_order() -> None:
     assert ask(client, "STREAM.INFO.S")["state"]
 
 
-def test_nothing_is_kept_of_a_list_that_is_complete() -> None:
-    """What is removed afterwards costs no more than before."""
+def test_removals_are_no_longer_tracked_after_the_list_is_complete() -> None:
+    """Later removals cost no more than they did before the listing."""
     store = MessageStore(StorageKind.MEMORY)
     for _ in range(3000):
         store.append(b"a", 0, b"", 0)

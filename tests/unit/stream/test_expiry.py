@@ -1,4 +1,4 @@
-"""When messages end by themselves, as their headers say and as it is written down (STR-TTL)."""
+"""Message expiry by TTL headers, and the serialized expiry state (STR-TTL)."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ from tests.unit.stream.test_stream import T0, configure, publish, seqs, stream_o
 
 
 def written(expiry: Expiry) -> bytes:
-    """Return what ``expiry`` writes."""
+    """Return the serialized ``expiry``."""
     writer = Writer()
     expiry.write(writer)
     return writer.done()
 
 
 def headers_say(stream: Stream) -> bytes:
-    """Return what would be written if every message was just stored."""
+    """Return the serialized expiry state that the stored messages would produce from scratch."""
     expiry = Expiry(stream.store, honours_ttl=stream.config.allow_msg_ttl)
     for message in stream.store.messages():
         expiry.add(message)
@@ -31,15 +31,15 @@ def headers_say(stream: Stream) -> bytes:
 
 
 def copied(stream: Stream, ttl: bytes) -> None:
-    """Store a message of another stream, of which nobody asks whether its TTL is allowed."""
+    """Store a message copied from another stream, whose TTL is not validated."""
     block = headers.build(b"", [(b"Nats-TTL", ttl)])
     outcome = copying.copy(stream, Publish(b"a", len(block), block + b"x", T0), 0, wanted=True)
     assert isinstance(outcome, Stored)
 
 
 @pytest.mark.req("STR-TTL-004", "STR-TTL-006")
-def test_what_is_written_is_what_the_headers_say() -> None:
-    """Whatever came and went, what is written are the ends of the messages that are there."""
+def test_serialized_expiry_matches_the_stored_messages_ttl_headers() -> None:
+    """After any additions and removals, the serialized state has the deadlines of exactly the stored messages."""
     stream = stream_of(StreamConfig(allow_msg_ttl=True, max_age=100 * SECOND))
     for ttl in ("7", "never", "3", "9", "never", "2s", "5"):
         publish(stream, b"a", stating={"TTL": ttl})
@@ -58,8 +58,8 @@ def test_what_is_written_is_what_the_headers_say() -> None:
 
 
 @pytest.mark.req("STR-TTL-004")
-def test_only_a_ttl_ends_a_message() -> None:
-    """A message with other headers, or with none, stays where another one goes."""
+def test_only_messages_with_a_ttl_header_expire() -> None:
+    """A message with other headers, or with none, stays when a message with a TTL expires."""
     stream = stream_of(StreamConfig(allow_msg_ttl=True))
     publish(stream, b"a", 5)
     publish(stream, b"a", stating={"Other": "1"})
@@ -71,8 +71,8 @@ def test_only_a_ttl_ends_a_message() -> None:
 
 
 @pytest.mark.req("STR-TTL-007")
-def test_ttls_count_from_when_they_are_allowed() -> None:
-    """A copied TTL means nothing to a stream without TTLs; once they are allowed it does, and is noted once."""
+def test_copied_ttls_take_effect_once_the_stream_allows_ttls() -> None:
+    """A stream without TTLs ignores a copied TTL. Once TTLs are allowed, it takes effect and is recorded once."""
     stream = stream_of(StreamConfig())
     for ttl in (b"1", b"never", b"50"):
         copied(stream, ttl)
@@ -100,8 +100,10 @@ def test_ttls_count_from_when_they_are_allowed() -> None:
         ({"TTL": "90"}, b"90", -1),
     ],
 )
-def test_only_a_shorter_ttl_becomes_that_of_markers(stating: dict[str, str], kept: bytes | None, limit: int) -> None:
-    """A message that has none stays without, and one that replaces all others of its subject keeps its own."""
+def test_ttl_shorter_than_the_marker_ttl_is_raised_to_it(
+    stating: dict[str, str], kept: bytes | None, limit: int
+) -> None:
+    """A message without a TTL gets none, and a message that replaces all others on its subject keeps its own."""
     config = StreamConfig(allow_msg_ttl=True, subject_delete_marker_ttl=60 * SECOND, max_msgs_per_subject=limit)
     stream = stream_of(config)
     publish(stream, b"a", 1, stating=stating)

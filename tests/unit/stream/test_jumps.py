@@ -1,4 +1,4 @@
-"""Sequences far apart cost no more than neighbours do."""
+"""Sequences that are far apart cost no more than adjacent ones."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ def spread(store: MessageStore, *seqs: int) -> None:
 
 
 @pytest.mark.req("STR-MIR-004")
-def test_a_far_message_is_found_at_once() -> None:
-    """Reading on, counting, removing and looking up a time pass over what is not there."""
+def test_lookups_skip_huge_sequence_gaps() -> None:
+    """Iterating, counting, removing and looking up a time all skip the missing sequences."""
     stream = Stream(StreamConfig("M", max_msgs=-1), 0, DEFAULT)
     store = stream.store
     spread(store, 3, 5, FAR, FAR + 1, 3 * FAR)
@@ -44,8 +44,8 @@ def test_a_far_message_is_found_at_once() -> None:
 
 
 @pytest.mark.req("STR-INF-003")
-def test_what_is_missing_is_listed_as_far_as_it_makes_sense() -> None:
-    """All of a few missing sequences are listed, and the beginning of very many."""
+def test_deleted_list_of_a_huge_gap_is_truncated() -> None:
+    """A few missing sequences are all listed. Of very many, only the first are listed."""
     store = MessageStore(StorageKind.MEMORY)
     spread(store, 3, 5, 9)
     assert [*chain.from_iterable(MissingSeqs(store).parts())] == [4, 6, 7, 8]
@@ -53,8 +53,8 @@ def test_what_is_missing_is_listed_as_far_as_it_makes_sense() -> None:
     assert [*chain.from_iterable(MissingSeqs(store).parts())][:6] == [4, 6, 7, 8, 10, 11]
 
 
-def test_far_rows_are_forgotten_with_their_messages() -> None:
-    """A filter that lets little through leaves nothing behind once its messages are gone."""
+def test_sequence_gaps_are_dropped_with_their_messages() -> None:
+    """The gaps that a very selective filter causes are forgotten once its messages are removed."""
     jumps = SequenceGaps()
     for number in range(2_000):
         jumps.add(number * 5_000, number * 5_000 + 2_000, (number - 10) * 5_000)

@@ -1,4 +1,4 @@
-"""A server that removes many messages serves its clients in between, and what they see is right at every moment."""
+"""A server that removes many messages serves its clients in between, and always shows them a consistent state."""
 
 from __future__ import annotations
 
@@ -54,8 +54,10 @@ def _state(client: VirtualClient) -> dict[str, int]:
     ],
 )
 @pytest.mark.long
-def test_a_large_purge_lets_others_be_served(storage: str, request_body: object, count: int, *, in_parts: bool) -> None:
-    """Infos and counts are right between its parts, and it is answered when all is gone; a small one is at once."""
+def test_large_purge_is_incremental_with_consistent_counts(
+    storage: str, request_body: object, count: int, *, in_parts: bool
+) -> None:
+    """Info and counts are correct between steps, and the response comes at the end. A small purge takes one step."""
     server, client = _filled(storage)
     seen, answer = _watch(server, client, "PURGE", request_body)
     assert answer["purged"] == count
@@ -67,7 +69,7 @@ def test_a_large_purge_lets_others_be_served(storage: str, request_body: object,
 def _watch(
     server: VirtualServer, client: VirtualClient, what: str, body: object
 ) -> tuple[list[int], dict[str, object]]:
-    """Return how many messages there are in each turn until a request is answered, and the answer."""
+    """Return the message count in each turn until a request is answered, and the response."""
     request = wire.pub(f"$JS.API.STREAM.{what}.S".encode(), json.dumps(body).encode(), b"later")
     client.send(wire.sub(b"later", b"2") + request)
     seen: list[int] = []
@@ -78,8 +80,8 @@ def _watch(
 
 
 @pytest.mark.req("STR-PRG-001")
-def test_a_server_that_ends_within_a_purge_brings_nothing_back() -> None:
-    """What is gone stays so, what is left is whole, and what was never to go is there."""
+def test_restart_during_a_purge_restores_no_purged_message() -> None:
+    """Purged messages stay purged, the remaining state is consistent, and messages outside the purge remain."""
     server, client = _filled("file")
     client.send(wire.pub(b"$JS.API.STREAM.PURGE.S", b'{"seq":9001}', b"later"))
     left = _state(client)
@@ -91,8 +93,8 @@ def test_a_server_that_ends_within_a_purge_brings_nothing_back() -> None:
 @pytest.mark.req("STR-LIM-001", "STR-UPD-007")
 @pytest.mark.parametrize("limit", [{"max_msgs": 1000}, {"max_bytes": 40_000}])
 @pytest.mark.long
-def test_a_lower_limit_is_reached_in_parts(limit: dict[str, int]) -> None:
-    """An update is answered when the limits hold."""
+def test_lowered_max_msgs_or_max_bytes_is_enforced_incrementally(limit: dict[str, int]) -> None:
+    """The update is answered once the limits hold."""
     server, client = _filled("memory")
     config = {"name": "S", "subjects": ["s.*"], "storage": "memory", **limit}
     seen, _ = _watch(server, client, "UPDATE", config)
@@ -106,8 +108,8 @@ def test_a_lower_limit_is_reached_in_parts(limit: dict[str, int]) -> None:
 
 @pytest.mark.req("STR-LIM-003", "STR-UPD-007")
 @pytest.mark.parametrize("storage", ["memory", "file"])
-def test_a_lower_limit_of_subjects_is_reached_in_parts(storage: str) -> None:
-    """The newest messages of each subject stay, and those that came meanwhile are counted with them."""
+def test_lowered_per_subject_limit_is_enforced_incrementally(storage: str) -> None:
+    """The newest messages of each subject stay, and those that arrive meanwhile count towards the limit."""
     server, client = _filled(storage)
     config = {"name": "S", "subjects": ["s.*"], "storage": storage, "max_msgs_per_subject": 100}
     seen, _ = _watch(server, client, "UPDATE", config)
@@ -121,8 +123,8 @@ def test_a_lower_limit_of_subjects_is_reached_in_parts(storage: str) -> None:
 
 @pytest.mark.req("STR-RET-005")
 @pytest.mark.parametrize("is_last", [False, True])
-def test_what_was_kept_for_a_consumer_goes_in_parts(*, is_last: bool) -> None:
-    """Another consumer loses nothing that it has not acknowledged, and no client waits for it all."""
+def test_deleting_an_interest_consumer_releases_messages_incrementally(*, is_last: bool) -> None:
+    """Another consumer loses no unacknowledged message, and no client waits for the whole removal."""
     server, client = _filled("memory", retention="interest")
     if not is_last:
         other = {"durable_name": "D", "ack_policy": "all", "deliver_policy": "new", "filter_subject": "s.3"}
@@ -142,8 +144,8 @@ def test_what_was_kept_for_a_consumer_goes_in_parts(*, is_last: bool) -> None:
 
 @pytest.mark.req("STR-RET-005", "STR-UPD-007")
 @pytest.mark.parametrize("storage", ["memory", "file"])
-def test_interest_retention_comes_into_force_in_parts(storage: str) -> None:
-    """What no consumer needs goes before the update is answered; what none has ever wanted stays."""
+def test_switch_to_interest_retention_removes_messages_incrementally(storage: str) -> None:
+    """Messages that no consumer needs are removed before the response. Those that match no consumer's filter stay."""
     server, client = _filled(storage)
     ask(client, "CONSUMER.DELETE.S.C")
     filters: dict[str, dict[str, object]] = {"C": {"filter_subject": "s.3"}, "D": {"filter_subjects": ["s.4", "s.5"]}}
@@ -169,8 +171,8 @@ def _messages(client: VirtualClient) -> int:
 
 
 @pytest.mark.req("STR-LIM-010", "STR-UPD-007")
-def test_a_lower_age_is_reached_in_parts() -> None:
-    """What is older goes before the update is answered, a part at a time."""
+def test_lowered_max_age_is_enforced_incrementally() -> None:
+    """Older messages are removed in steps before the update is answered."""
     server, client = _filled("memory")
     server.advance(SECOND)
     client.send(wire.pub(b"s.0", b"young"))
@@ -181,10 +183,10 @@ def test_a_lower_age_is_reached_in_parts() -> None:
 
 
 @pytest.mark.req("STR-LIM-010")
-def test_messages_grow_too_old_in_parts() -> None:
-    """Of many that are too old some go in each turn, soon all."""
+def test_many_expired_messages_are_removed_incrementally() -> None:
+    """If many messages expire at once, each turn removes some, and soon all are gone."""
     server, client = _filled("memory", max_age=SECOND)
-    server.advance(SECOND + (250 - _MANY // 1000) * MILLISECOND)  # it is looked for them every 250 ms
+    server.advance(SECOND + (250 - _MANY // 1000) * MILLISECOND)  # expiry is checked every 250 ms
     left = _state(client)["messages"]
     assert 0 < left < _MANY
     server.advance(100)
@@ -193,7 +195,7 @@ def test_messages_grow_too_old_in_parts() -> None:
 
 @pytest.mark.req("STR-PRG-001")
 @pytest.mark.parametrize("storage", ["memory", "file"])
-def test_a_part_is_short_where_all_of_it_goes(storage: str) -> None:
+def test_purge_up_to_a_sequence_removes_at_most_200_per_turn(storage: str) -> None:
     """No turn removes more than 200 messages of a purge up to a sequence."""
     server, client = _filled(storage)
     seen, _ = _watch(server, client, "PURGE", {"seq": 3001})

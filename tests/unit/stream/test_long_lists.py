@@ -1,4 +1,4 @@
-"""Configurations that list a great many subjects: whether they overlap is found out without comparing them all."""
+"""Overlaps in a configuration with very many subjects are found without comparing every pair."""
 
 from __future__ import annotations
 
@@ -25,6 +25,6 @@ def _check(kind: str, number: int) -> int:
 @pytest.mark.skipif(CORE_IS_COMPILED, reason="calls inside of compiled code are not seen")
 @pytest.mark.req("CON-CFG-011", "STR-SRC-002")
 @pytest.mark.parametrize("kind", ["filters", "transforms"])
-def test_a_subject_costs_the_same_among_many(kind: str) -> None:
-    """Ten times as many subjects take about ten times as much."""
+def test_subject_overlap_check_takes_linear_time(kind: str) -> None:
+    """Ten times as many subjects take about ten times as many calls."""
     assert _check(kind, 500) < 12 * _check(kind, 50)

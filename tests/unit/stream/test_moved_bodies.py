@@ -1,4 +1,4 @@
-"""A message that somebody holds has its body, wherever that was put meanwhile."""
+"""A reference to a message still gives its body after compaction has moved the body."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ def _on_disk() -> tuple[MessageStore, Segments, MemoryDisk]:
     return MessageStore(StorageKind.FILE, body_store=StreamBodies(segments)), segments, disk
 
 
-def test_a_segment_is_emptied_in_parts() -> None:
-    """A few pages of the index are looked through at a time, however few messages of the segment are in them."""
+def test_segment_is_compacted_incrementally() -> None:
+    """Each step scans a few index pages, however few of the segment's messages they contain."""
     store, segments, disk = _on_disk()
     for number in range(100 * ROWS):
         store.append(b"a", 0, b"x", ts=number)
@@ -36,7 +36,7 @@ def test_a_segment_is_emptied_in_parts() -> None:
     while start:
         start, parts = compaction.empty_segment(store, 1, start, 256), parts + 1
     assert parts > 100 * 16 // 256
-    paging.write_index(store, Writer())  # the pages themselves were there, too
+    paging.write_index(store, Writer())  # the index pages were in that segment too
     for _ in range(2):
         segments.roll(b"")
         segments.clean()
@@ -44,8 +44,8 @@ def test_a_segment_is_emptied_in_parts() -> None:
     assert [message.seq for message in store.messages() if message.body == b"x"] == left
 
 
-def test_a_body_is_found_where_it_was_moved_to() -> None:
-    """Whoever asked for a message before its segment was emptied reads it after that segment is gone."""
+def test_held_message_is_readable_after_its_body_is_relocated() -> None:
+    """A message that was fetched before its segment was emptied is readable after that segment is deleted."""
     store, segments, disk = _on_disk()
     for number in range(3):
         store.append(b"a", 0, b"body %d" % number, ts=number)
@@ -53,7 +53,7 @@ def test_a_body_is_found_where_it_was_moved_to() -> None:
     held = [store.must_get(seq) for seq in (1, 2, 3)]
     segments.roll(b"")
     compaction.empty_segment(store, 1)
-    for _ in range(2):  # the one before the last stays for a while
+    for _ in range(2):  # the second newest segment is kept for a while
         segments.roll(b"")
         segments.clean()
     assert segments.name(1) not in disk.list("s/")

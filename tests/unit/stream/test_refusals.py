@@ -1,4 +1,4 @@
-"""What a stream refuses, and the last that it takes (STR-PUB-007)."""
+"""Which messages a stream rejects, and the boundary cases that it accepts (STR-PUB-007)."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ def why(outcome: Outcome) -> ApiError | None:
 
 @pytest.mark.req("STR-CFG-011")
 @pytest.mark.parametrize("stating", [None, {"Msg-Id": "1"}], ids=["plain", "with headers"])
-def test_a_message_may_be_as_long_as_the_limit(stating: dict[str, str] | None) -> None:
-    """Headers and payload count together; one byte more is refused, and without a limit nothing is."""
+def test_max_msg_size_is_inclusive_and_counts_headers(stating: dict[str, str] | None) -> None:
+    """Headers and payload count together. One byte over the limit is rejected, and -1 means no limit."""
     longest = 100 - len(headers.build(b"", [(b"Nats-Msg-Id", b"1")]) if stating else b"")
     for limit, size, error in (
         (100, longest, None),
@@ -38,8 +38,8 @@ def test_a_message_may_be_as_long_as_the_limit(stating: dict[str, str] | None) -
 @pytest.mark.parametrize(
     ("size", "error"), [(HEADERS_MAX, None), (HEADERS_MAX + 1, table.STREAM_HEADER_EXCEEDS_MAXIMUM)]
 )
-def test_headers_may_be_just_so_long(size: int, error: ApiError | None) -> None:
-    """Their size has a limit of its own."""
+def test_headers_above_the_maximum_size_are_rejected(size: int, error: ApiError | None) -> None:
+    """Headers have their own size limit."""
     block = headers.build(b"", [(b"X", b"")])
     block = headers.build(b"", [(b"X", b"x" * (size - len(block)))])
     assert len(block) == size
@@ -64,7 +64,7 @@ def test_headers_may_be_just_so_long(size: int, error: ApiError | None) -> None:
 def test_a_counter_takes_increments_and_nothing_else(
     stating: dict[str, str] | None, size: int, error: ApiError | None, *, is_counter: bool
 ) -> None:
-    """And no other stream takes one."""
+    """A stream that is not a counter rejects increments."""
     stream = stream_of(StreamConfig(allow_msg_counter=is_counter))
     assert why(publish(stream, b"a", size, stating=stating)) == error
     last = stream.last_of(b"a")
@@ -75,8 +75,8 @@ def test_a_counter_takes_increments_and_nothing_else(
 
 @pytest.mark.req("STR-SRC-011")
 @pytest.mark.parametrize(("release", "error"), [("2.14.6", None), ("2.15.3", table.MESSAGE_SOURCE_HDR_NOT_ALLOWED)])
-def test_only_a_stream_says_where_a_message_comes_from(release: str, error: ApiError | None) -> None:
-    """A message of a client that names its source is refused since 2.15."""
+def test_client_stream_source_header_is_rejected_since_2_15(release: str, error: ApiError | None) -> None:
+    """A client's message with a ``Nats-Stream-Source`` header is rejected since 2.15."""
     config = StreamConfig(name="S", subjects=["a"], duplicate_window=SECOND)
     stream = Stream(config, T0, profile(release))
     assert why(publish(stream, b"a", stating={"Stream-Source": "O 1 > > a"})) == error
@@ -84,8 +84,8 @@ def test_only_a_stream_says_where_a_message_comes_from(release: str, error: ApiE
 
 @pytest.mark.req("STR-PUB-009", "STR-DUP-001")
 @pytest.mark.parametrize("release", ["2.11.0", "2.15.3"])
-def test_whether_a_duplicate_may_expect_too_much(release: str) -> None:
-    """Until 2.11 a duplicate is one whatever it expects of the last sequence; later only where that holds."""
+def test_duplicate_with_a_wrong_last_sequence_depends_on_the_release(release: str) -> None:
+    """Up to 2.11, a duplicate is reported despite a wrong expected last sequence. Later releases reject it."""
     stream = Stream(StreamConfig(name="S", subjects=["a"], duplicate_window=SECOND), T0, profile(release))
     publish(stream, b"a", stating={"Msg-Id": "1"})
     outcome = publish(stream, b"a", stating={"Msg-Id": "1", "Expected-Last-Sequence": "7"})

@@ -1,4 +1,4 @@
-"""What is found among the messages of a stream, where a transform has made a subject with an empty token."""
+"""Searching a stream's messages, including subjects with an empty token that a transform has produced."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from refjs.types.config import StorageKind
 
 @pytest.mark.parametrize("patterns", [[b">"], [b"a.*"], [b"a.*.b"], [b"a.>", b"b"]])
 @pytest.mark.parametrize("seq", [1, 2, 3, 6])
-def test_what_is_counted_is_what_is_found(patterns: list[bytes], seq: int) -> None:
-    """A subject with an empty token matches no pattern, wherever one begins to look."""
+def test_count_and_search_agree_on_subjects_with_empty_tokens(patterns: list[bytes], seq: int) -> None:
+    """A subject with an empty token matches no pattern, wherever the search starts."""
     store = MessageStore(StorageKind.MEMORY)
     for subject in (b"a..b", b"a.b", b"b", b"a.b", b"a..b", b"a.x.b"):
         store.append(subject, 0, b"", 0)
@@ -46,8 +46,8 @@ def _filled(count: int, *, is_on_disk: bool) -> MessageStore:
 
 
 @pytest.mark.parametrize("is_on_disk", [False, True])
-def test_a_rare_subject_is_found_without_a_look_at_each_message(*, is_on_disk: bool) -> None:
-    """What matches far behind is found, and each subject before it is matched once, not each message."""
+def test_rare_subject_is_found_without_matching_every_message(*, is_on_disk: bool) -> None:
+    """A distant match is found by testing each earlier subject once instead of each message."""
     store = _filled(8000, is_on_disk=is_on_disk)
     for seq, expected in ((2, 3000), (3000, 3000), (3001, 6000), (6001, 0)):
         found = next_matching(store, [b"rare.*", b"no.*"], seq)

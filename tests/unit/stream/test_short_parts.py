@@ -1,4 +1,4 @@
-"""What one turn does of a large job is little: told by what it has dealt with, not by a clock."""
+"""Each turn does only a little of a large job, as measured by the items processed instead of by time."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from tests.support.virtual_api import ask, connect, received
 
 _MANY: Final = 6000
 _STRIDE: Final = 2459
-"""Has no factor in common with ``_MANY``: subjects come in no order."""
+"""Coprime with ``_MANY``, so that the subjects arrive out of order."""
 
 
 def _filled(subjects: list[bytes]) -> tuple[VirtualServer, VirtualClient]:
@@ -43,14 +43,14 @@ def _filled(subjects: list[bytes]) -> tuple[VirtualServer, VirtualClient]:
 
 @pytest.mark.req("STR-INF-004")
 @pytest.mark.parametrize(("pattern", "offset"), [(">", 0), ("s.*", 2500)])
-def test_subjects_are_sorted_and_written_in_parts(pattern: str, offset: int) -> None:
-    """The answer takes many turns, is in order, and shows the stream as it was when it was asked for."""
+def test_subject_details_are_sorted_and_encoded_incrementally(pattern: str, offset: int) -> None:
+    """The response takes many turns, is sorted, and shows the stream as of the time of the request."""
     subjects = [f"s.{number * _STRIDE % _MANY}" for number in range(_MANY)]
     server, client = _filled([subject.encode() for subject in subjects])
     body = json.dumps({"subjects_filter": pattern, "offset": offset}).encode()
     client.send(wire.pub(b"$JS.API.STREAM.INFO.S", body, b"answer"))
     ask(connect(server), "STREAM.PURGE.S")
-    received(client)  # the other one's answer
+    received(client)  # discards the other client's response
     turns = 0
     while not (answers := received(client)):
         turns += 1
@@ -62,8 +62,8 @@ def test_subjects_are_sorted_and_written_in_parts(pattern: str, offset: int) -> 
 
 
 @pytest.mark.req("STR-INF-004")
-def test_subjects_that_are_no_text_are_in_the_order_of_what_is_shown() -> None:
-    """Those that are shown alike are one, with the count of the last."""
+def test_non_utf8_subjects_are_sorted_by_their_displayed_text() -> None:
+    """Subjects that are displayed identically become one entry, with the count of the last."""
     _, client = _filled([b"s.\x80", b"s.\x81", b"s.\x81", "s.\u00e9".encode(), b"s.a"])
     state = ask(client, "STREAM.INFO.S", {"subjects_filter": ">"})["state"]
 
@@ -73,8 +73,8 @@ def test_subjects_that_are_no_text_are_in_the_order_of_what_is_shown() -> None:
 
 @settings(max_examples=10, deadline=None)
 @given(st.integers(1, 7000), st.sampled_from([1, 7919, 104_729]), st.integers(1, 8000))
-def test_parts_make_the_whole_order(count: int, stride: int, wanted: int) -> None:
-    """However many subjects there are, and in whichever order they came, those that are wanted are the first."""
+def test_incremental_sort_yields_the_first_subjects_in_order(count: int, stride: int, wanted: int) -> None:
+    """For any number and order of subjects, the requested number of smallest subjects comes first, sorted."""
     store = MessageStore(StorageKind.MEMORY)
     for number in range(count):
         store.append(b"s.%05d" % (number * stride % count), 0, b"", 0)
@@ -84,8 +84,8 @@ def test_parts_make_the_whole_order(count: int, stride: int, wanted: int) -> Non
     assert subjects.ordered[:wanted] == sorted(store.subjects.values)[:wanted]
 
 
-def test_a_subject_is_more_to_free_than_a_message() -> None:
-    """A part frees a quarter as many subjects as messages, and none in the turn in which the last message goes."""
+def test_subjects_are_freed_after_messages_at_a_quarter_of_the_rate() -> None:
+    """A step frees a quarter as many subjects as messages, and none in the turn that frees the last message."""
     store = MessageStore(StorageKind.MEMORY)
     messages = {number: store.append(b"s.%d" % number, 0, b"", 0) for number in range(9000)}
     subjects: SubjectTree[SubjectChain] = store.subjects
@@ -118,15 +118,15 @@ def _commit(log: StreamLog, entry: Publish | TrimRange) -> None:
 
 @pytest.mark.skipif(CORE_IS_COMPILED, reason="calls inside of compiled code are not seen")
 def test_the_oldest_messages_cost_no_more_to_remove_than_others() -> None:
-    """Which message is the first one is not asked anew after each of a part."""
+    """The first sequence is not recomputed after each removal within a step."""
     replica = _on_disk(1000).replica
     inner, oldest = (count_calls(partial(replica.apply, TrimRange(start, start + 200, 0))) for start in (501, 1))
 
     assert oldest < 1.1 * inner
 
 
-def test_a_turn_that_stores_little_moves_little() -> None:
-    """Out of a segment with few messages left, one entry moves some dozens, and many entries as many as they are."""
+def test_compaction_work_per_turn_is_proportional_to_the_writes() -> None:
+    """One new entry relocates a few dozen messages from a sparse segment, and many entries relocate one each."""
     log = _on_disk(_MANY)
     _commit(log, TrimRange(1, _MANY - 599, 0))
     log.flush()

@@ -1,4 +1,4 @@
-"""Rules of the stream that once were broken, each by its smallest example."""
+"""Minimal regression tests of stream rules."""
 
 from __future__ import annotations
 
@@ -47,27 +47,27 @@ def stream_of(config: StreamConfig) -> Stream:
 def publish(
     stream: Stream, subject: bytes, size: int = 0, *, at: Nanos = T0, stating: dict[str, str] | None = None
 ) -> Outcome:
-    """Publish ``size`` bytes with the headers that ``stating`` names without their ``Nats-``."""
+    """Publish ``size`` bytes with the headers in ``stating``, whose names omit the ``Nats-`` prefix."""
     pairs = [(b"Nats-" + name.encode(), value.encode()) for name, value in (stating or {}).items()]
     block = headers.build(b"", pairs) if pairs else b""
     return stream.publish(Publish(subject, len(block), block + b"x" * size, at), wanted=True)
 
 
 def seqs(stream: Stream) -> list[int]:
-    """Return what is stored."""
+    """Return the stored sequences."""
     return [message.seq for message in stream.store.messages()]
 
 
 def configure(stream: Stream, config: StreamConfig, at: Nanos = T0) -> None:
-    """Put ``config`` in force."""
+    """Apply ``config`` to the stream."""
     config.name, config.subjects, config.storage = "S", [">"], StorageKind.MEMORY
     config.duplicate_window = config.duplicate_window or 60 * SECOND
     stream.apply(Configure(encode_config(config), at))
 
 
 @pytest.mark.req("STR-DUP-002")
-def test_ids_go_with_the_time_though_nothing_is_published() -> None:
-    """A stream whose messages grow old keeps no ID whose window has passed."""
+def test_message_ids_expire_without_further_publishes() -> None:
+    """When a stream expires messages, it also drops the IDs whose window has passed."""
     stream = stream_of(StreamConfig(duplicate_window=SECOND, max_age=5 * SECOND))
     publish(stream, b"a", stating={"Msg-Id": "1"})
     stream.apply(Expire(T0 + 5 * SECOND))
@@ -85,8 +85,8 @@ def test_a_longer_window_does_not_bring_ids_back() -> None:
 
 
 @pytest.mark.req("STR-TTL-001", "STR-TTL-006")
-def test_the_longest_time_to_live_ends_with_time_itself() -> None:
-    """A message whose TTL leads beyond the last time that there is can be written down, and stays."""
+def test_maximum_ttl_does_not_overflow_or_expire() -> None:
+    """A message whose TTL extends beyond the largest time can be serialized, and does not expire."""
     stream = stream_of(StreamConfig(allow_msg_ttl=True))
     assert isinstance(publish(stream, b"a", stating={"TTL": "9223372036"}), Stored)
     stream.expiry.write(Writer())
@@ -108,7 +108,7 @@ def test_discard_new_replaces_without_pruning() -> None:
 
 @pytest.mark.req("STR-LIM-006")
 def test_discard_new_counts_bytes_before_it_replaces() -> None:
-    """Beyond max_bytes a full subject takes a message only where the replaced one is at least as large."""
+    """Over ``max_bytes``, a full subject accepts a message only if the one that it replaces is at least as large."""
     stream = stream_of(StreamConfig(discard=Discard.NEW, max_bytes=100, max_msgs_per_subject=1))
     for subject in (b"a", b"b"):
         publish(stream, subject, 13)
@@ -120,8 +120,8 @@ def test_discard_new_counts_bytes_before_it_replaces() -> None:
 
 
 @pytest.mark.req("STR-LIM-006")
-def test_one_byte_is_a_limit() -> None:
-    """A stream that may have one byte takes no message."""
+def test_max_bytes_of_one_rejects_every_message() -> None:
+    """A stream that is limited to one byte accepts no message."""
     refused = publish(stream_of(StreamConfig(discard=Discard.NEW, max_bytes=1)), b"a")
     assert isinstance(refused, Refused)
     assert refused.error.text == "maximum bytes exceeded"
@@ -129,7 +129,7 @@ def test_one_byte_is_a_limit() -> None:
 
 @pytest.mark.req("STR-UPD-007", "STR-LIM-003")
 @pytest.mark.parametrize("discard", list(Discard))
-def test_a_lowered_subject_limit_prunes_whichever_side_yields(discard: Discard) -> None:
+def test_lowered_subject_limit_prunes_under_either_discard_policy(discard: Discard) -> None:
     """Lowering max_msgs_per_subject prunes every subject at once, under discard new too."""
     stream = stream_of(StreamConfig(discard=discard))
     for subject in (b"a", b"b", b"a", b"b"):
@@ -152,7 +152,7 @@ def test_pruning_does_not_depend_on_the_history_of_subjects() -> None:
 
 
 @pytest.mark.req("STR-PRG-005")
-def test_purge_of_every_subject_is_one_without_a_filter() -> None:
+def test_purge_with_the_full_wildcard_acts_like_an_unfiltered_purge() -> None:
     """A purge filtered by ``>`` moves the sequence space as one without a filter."""
     stream = stream_of(StreamConfig())
     publish(stream, b"a")
@@ -165,16 +165,16 @@ def test_purge_of_every_subject_is_one_without_a_filter() -> None:
     "name",
     ["Expected-Stream", "Expected-Last-Subject-Sequence-Subject", "Expected-Last-Msg-Id"],
 )
-def test_a_condition_without_a_value_is_none(name: str) -> None:
-    """An empty condition header is as good as none."""
+def test_empty_expected_header_is_ignored(name: str) -> None:
+    """An empty condition header is treated as absent."""
     stream = stream_of(StreamConfig())
     publish(stream, b"a", stating={"Msg-Id": "1"})
     assert isinstance(publish(stream, b"a", stating={name: ""}), Stored)
 
 
 @pytest.mark.req("STR-EXP-002", "STR-TTL-002")
-def test_numbers_of_any_length_are_read() -> None:
-    """A header with thousands of digits is refused like any other wrong number."""
+def test_header_numbers_with_thousands_of_digits_are_parsed() -> None:
+    """A huge number in a header is rejected like any other invalid one, and zero padding is accepted."""
     stream = stream_of(StreamConfig(allow_msg_ttl=True))
     for name in ("Expected-Last-Sequence", "TTL"):
         assert isinstance(publish(stream, b"a", stating={name: "9" * 5000}), Refused)
@@ -183,8 +183,8 @@ def test_numbers_of_any_length_are_read() -> None:
 
 
 @pytest.mark.req("STR-SEQ-002", "STR-PUB-007")
-def test_what_nobody_wants_needs_no_room() -> None:
-    """Without interest a sequence is taken before limits and TTL are looked at."""
+def test_message_without_interest_skips_limit_and_ttl_checks() -> None:
+    """A message without interest takes a sequence before limits and the TTL are checked."""
     stream = stream_of(StreamConfig(discard=Discard.NEW, max_msgs=1, allow_msg_ttl=True))
     publish(stream, b"a")
     block = headers.build(b"", [(b"Nats-TTL", b"soon")])
@@ -192,8 +192,8 @@ def test_what_nobody_wants_needs_no_room() -> None:
 
 
 @pytest.mark.req("STR-DUP-001")
-def test_asking_changes_nothing() -> None:
-    """``check`` foresees what a publish would get and leaves the window as it is."""
+def test_check_predicts_a_duplicate_without_changing_the_window() -> None:
+    """``check`` predicts the outcome of a publish, and leaves the duplicate window unchanged."""
     stream = stream_of(StreamConfig(duplicate_window=SECOND))
     publish(stream, b"a", stating={"Msg-Id": "1"})
     block = headers.build(b"", [(b"Nats-Msg-Id", b"1")])
@@ -202,8 +202,8 @@ def test_asking_changes_nothing() -> None:
 
 
 @pytest.mark.req("STR-LIM-010")
-def test_age_is_reached_at_its_deadline() -> None:
-    """A message goes exactly when it is as old as max_age."""
+def test_message_expires_exactly_at_max_age() -> None:
+    """A message is removed exactly when its age reaches ``max_age``."""
     stream = stream_of(StreamConfig(max_age=SECOND))
     publish(stream, b"a")
     deadline = stream.next_deadline()
@@ -223,7 +223,7 @@ def test_a_new_stream_has_nothing_deleted() -> None:
 @pytest.mark.req("STR-ROL-001")
 @pytest.mark.parametrize(("subject", "left"), [(b"a.*", [3, 4, 6]), (b"a.>", [4, 6]), (b"a.1", [1, 3, 4, 5, 6])])
 def test_a_rollup_replaces_what_its_subject_matches(subject: bytes, left: list[int]) -> None:
-    """A message that is to replace others of ``a.*`` replaces those of ``a.0`` and ``a.1``, and none of ``a.0.x``."""
+    """A rollup on ``a.*`` replaces the messages on ``a.0`` and ``a.1``, but not those on ``a.0.x``."""
     stream = stream_of(StreamConfig(allow_rollup_hdrs=True))
     for known in (b"a.0", b"a.1", b"a.0.x", b"b.0", b"a.*"):
         publish(stream, known)
@@ -253,8 +253,8 @@ SEALED = StreamConfig(name="S", subjects=[">"], storage=StorageKind.MEMORY, seal
     ],
     ids=lambda entry: type(entry).__name__,
 )
-def test_every_entry_moves_time_on_and_none_back(entry: StreamEntry) -> None:
-    """What is stored after an entry is stamped no earlier than it, by a leader whose clock is behind, too."""
+def test_every_entry_advances_the_stream_time_monotonically(entry: StreamEntry) -> None:
+    """A message stored after an entry is stamped no earlier than it, even by a leader whose clock is behind."""
     stream = stream_of(StreamConfig(max_age=60 * SECOND))
     publish(stream, b"a")
     stream.apply(entry)
@@ -268,8 +268,8 @@ def test_every_entry_moves_time_on_and_none_back(entry: StreamEntry) -> None:
 @pytest.mark.req("STR-TTL-005", "STR-LIM-010")
 @pytest.mark.parametrize("is_copied", [False, True])
 @pytest.mark.parametrize("ages", ["-", "--", "1", "-1", "1-", "-1-2", "--12-3-", "12", "1--2"])
-def test_what_never_expires_holds_up_nothing_behind_it(ages: str, *, is_copied: bool) -> None:
-    """Under max_age each message goes at its own time, wherever those stand that are to stay for ever."""
+def test_never_expiring_message_does_not_block_later_expiry(ages: str, *, is_copied: bool) -> None:
+    """With ``max_age``, each message expires at its own time, wherever the never-expiring messages are."""
     stream = stream_of(StreamConfig(max_age=10 * SECOND, allow_msg_ttl=True))
     for second, age in enumerate(ages):
         publish(stream, b"a", at=T0 + second * SECOND, stating={"TTL": "never"} if age == "-" else None)
@@ -291,8 +291,8 @@ def test_what_never_expires_holds_up_nothing_behind_it(ages: str, *, is_copied: 
 
 
 @pytest.mark.req("STR-TTL-004", "STR-TTL-005")
-def test_the_earlier_end_counts() -> None:
-    """A message with a TTL under max_age goes when the first of the two is over."""
+def test_earlier_of_ttl_and_max_age_applies() -> None:
+    """A message with both a TTL and ``max_age`` expires when the first of the two has passed."""
     stream = stream_of(StreamConfig(max_age=10 * SECOND, allow_msg_ttl=True))
     for ttl in ("20", "5"):
         publish(stream, b"a", stating={"TTL": ttl})
