@@ -1,4 +1,4 @@
-"""The error table says what the catalogue says, row by row."""
+"""The error table matches the catalogue row by row."""
 
 from __future__ import annotations
 
@@ -52,16 +52,16 @@ def test_the_error_object_holds_code_err_code_and_description() -> None:
 
 
 @pytest.mark.req("ERR-10071", "ERR-10042", "ERR-GEN-001")
-def test_filling_replaces_the_places_in_order() -> None:
-    """Values go into the places of the text from left to right, braces of a value are left alone."""
+def test_placeholders_in_an_error_text_are_filled_in_order() -> None:
+    """Values fill the placeholders from left to right, and braces inside a value are left alone."""
     assert table.STREAM_WRONG_LAST_SEQUENCE.filled(5).text == "wrong last sequence: 5"
     filled = table.RESTORE_SUBSCRIBE_FAILED.filled("a{x}", "b")
     assert filled.text == "JetStream unable to subscribe to restore snapshot a{x}: b"
     assert filled.is_kind(table.RESTORE_SUBSCRIBE_FAILED)
 
 
-def test_an_empty_text_is_left_out() -> None:
-    """A wrapper filled with nothing has no description."""
+def test_empty_description_is_omitted_from_the_json() -> None:
+    """A wrapper error that is filled with an empty string has no description."""
     assert table.STREAM_CREATE.filled("").to_json() == '{"code":500,"err_code":10049}'
 
 
@@ -71,7 +71,7 @@ def test_an_empty_text_is_left_out() -> None:
     "ERR-10092", "ERR-10093", "ERR-10096", "ERR-10103", "ERR-10104", "ERR-10105", "ERR-10106", "ERR-10114",
     "ERR-10132", "ERR-10180", "ERR-10181", "ERR-10182",
 )  # fmt: skip
-def test_what_no_server_answers_is_in_the_table() -> None:
+def test_unreachable_error_codes_are_in_the_table() -> None:
     """Every code that the catalogue calls unreachable has its row, with a status and a text."""
     text = CATALOGUE.read_text(encoding="utf-8").partition("## Not to be provoked")[2]
     codes = {int(code) for code in re.findall(r"\b10\d{3}\b", text.partition("Only where servers form")[0])}
@@ -85,8 +85,8 @@ def test_what_no_server_answers_is_in_the_table() -> None:
     "ERR-10050", "ERR-10051", "ERR-10063", "ERR-10072", "ERR-10076", "ERR-10117", "ERR-10118", "ERR-10119",
     "ERR-10158", "ERR-10163", "ERR-10167",
 )  # fmt: skip
-def test_what_only_a_failing_server_answers_is_in_the_table() -> None:
-    """Codes that nobody can provoke, as the catalogue explains, have their status and text all the same."""
+def test_internal_failure_codes_have_the_expected_status_and_text() -> None:
+    """The codes that the catalogue says a client cannot provoke still have their status and text."""
     rows = {value.code: (value.status, value.text) for value in vars(table).values() if isinstance(value, ApiError)}
     expected = {
         10004: (503, "incomplete results"),
@@ -113,8 +113,8 @@ def test_what_only_a_failing_server_answers_is_in_the_table() -> None:
 
 
 @pytest.mark.req("ERR-GEN-003")
-def test_a_generic_error_says_its_reason_alone() -> None:
-    """The text of a generic code is the reason that it wraps, without anything before it."""
+def test_generic_error_text_is_only_the_wrapped_reason() -> None:
+    """The text of a generic code is the reason that it wraps, without a prefix."""
     rows = {value.code: value for value in vars(table).values() if isinstance(value, ApiError)}
     for code in (10012, 10049, 10051, 10052, 10057, 10069, 10077, 10094, 10110, 10111):
         assert rows[code].filled("why").text == "why"

@@ -1,1 +1,1 @@
-"""The ground floor's subjects, by example."""
+"""Example-based tests of the subject package."""

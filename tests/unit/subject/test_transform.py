@@ -11,7 +11,7 @@ from refjs.types.rng import Rng
 _HUGE = b"9" * 5_000
 
 _RESULTS = [
-    # source, destination, subject, what it becomes
+    # source, destination, subject, expected result
     (b"a.*", b"b.$1", b"a.x", b"b.x"),
     (b"a.*", b"b.{{wildcard(1)}}", b"a.x", b"b.x"),
     (b"a.*", b"b.{{ Wildcard ( 1 ) }}", b"a.x", b"b.x"),
@@ -102,8 +102,10 @@ _BAD_ARGUMENTS = [
 
 @pytest.mark.req("STR-TRF-002", "STR-TRF-003", "STR-TRF-006")
 @pytest.mark.parametrize(("source", "destination", "subject", "expected"), _RESULTS)
-def test_results(source: bytes, destination: bytes, subject: bytes, expected: bytes | None) -> None:
-    """A subject becomes what nats-server makes of it, or nothing where the source does not match it."""
+def test_transform_output_matches_nats_server(
+    source: bytes, destination: bytes, subject: bytes, expected: bytes | None
+) -> None:
+    """A subject is transformed as nats-server does it, or gives no result if the source does not match."""
     transform = parse_transform(source, destination)
 
     assert isinstance(transform, Transform), transform
@@ -112,15 +114,15 @@ def test_results(source: bytes, destination: bytes, subject: bytes, expected: by
 
 @pytest.mark.req("STR-TRF-004", "STR-TRF-005")
 @pytest.mark.parametrize(("source", "destination", "expected"), _FAULTS)
-def test_faults(source: bytes, destination: bytes, expected: str) -> None:
-    """A transform that cannot be is refused with nats-server's text, the first fault of several."""
+def test_invalid_transform_is_rejected_with_nats_server_text(source: bytes, destination: bytes, expected: str) -> None:
+    """An invalid transform is rejected with nats-server's error text for its first fault."""
     assert parse_transform(source, destination) == expected
 
 
 @pytest.mark.req("STR-TRF-005")
 @pytest.mark.parametrize("call", _BAD_ARGUMENTS)
-def test_bad_arguments(call: bytes) -> None:
-    """An argument that is no number of its kind is refused."""
+def test_invalid_function_argument_is_rejected(call: bytes) -> None:
+    """An argument that is not a valid number of its type is rejected."""
     expected = _IN + "function argument is invalid or in the wrong format in " + call.decode()
 
     assert parse_transform(b"a.*", b"b." + call) == expected
@@ -137,8 +139,8 @@ def test_random_is_below_its_bound() -> None:
 
 
 @pytest.mark.req("STR-TRF-005", "PRO-ACC-002")
-def test_a_number_of_thousands_of_digits_is_none_of_64_bits() -> None:
-    """As an argument it is refused like a slightly too large one; behind ``$`` it names no wildcard that there is."""
+def test_huge_number_is_rejected_as_argument_and_literal_after_dollar() -> None:
+    """A huge argument is rejected like a slightly too large one. After ``$``, it refers to no existing wildcard."""
     for call in (b"{{wildcard(%b)}}", b"{{partition(%b,1)}}", b"{{random(-%b)}}", b"{{left(1,%b)}}"):
         assert "function argument is invalid" in str(parse_transform(b"a.*", b"b." + call % _HUGE))
     reference = parse_transform(b"a.*", b"b.$" + _HUGE)

@@ -1,4 +1,4 @@
-"""A text as people save it: in the encodings of other programs, with other line ends, with blank lines."""
+"""The ways in which people save a text: other encodings, other line endings and blank lines."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 
 def ways_to_save(text: str) -> Iterator[tuple[str, bytes]]:
-    """Yield names of ways to save ``text``, and the bytes that are saved; all mean the same."""
+    """Yield a name and the saved bytes for each equivalent way to save ``text``."""
     yield "a byte-order mark", text.encode("utf-8-sig")
     for encoding in ("utf-16", "utf-16-le", "utf-16-be", "utf-32", "utf-32-le", "utf-32-be", "cp1252"):
         yield encoding, text.encode(encoding)

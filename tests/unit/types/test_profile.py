@@ -1,4 +1,4 @@
-"""Profiles are data: one for each release, and a clear refusal for every other name."""
+"""Profiles are data: each release has one, and any other name gets a clear error."""
 
 from __future__ import annotations
 
@@ -14,14 +14,14 @@ def test_each_release_has_a_profile(release: str) -> None:
 
 
 def test_the_default_is_the_newest() -> None:
-    """Unless told otherwise refjs behaves like the newest release that was measured."""
+    """By default, refjs behaves like the newest measured release."""
     assert profile(RELEASES[-1]) == DEFAULT
     assert DEFAULT.release == "2.15.4"
 
 
 @pytest.mark.parametrize("release", ["", "2.15", "2.13.0", "2.9.10", "2.15.99", "v2.15.1", "2.15.1 "])
-def test_an_unknown_release_is_refused_in_one_sentence(release: str) -> None:
-    """A name that is no measured release is refused, and the refusal says which are known."""
+def test_unknown_release_is_rejected_with_the_known_range(release: str) -> None:
+    """A name that is not a measured release is rejected with an error that gives the known releases."""
     with pytest.raises(ValueError, match=r"known are 2\.10\.25 to 2\.15\.4"):
         profile(release)
 
@@ -30,7 +30,7 @@ def test_an_unknown_release_is_refused_in_one_sentence(release: str) -> None:
 @pytest.mark.parametrize(
     ("release", "level"), [("2.10.26", 0), ("2.11.0", 1), ("2.12.4", 2), ("2.12.5", 3), ("2.14.0", 4), ("2.15.0", 5)]
 )
-def test_the_api_level_moves_with_the_features(release: str, level: int) -> None:
+def test_api_level_matches_the_release(release: str, level: int) -> None:
     """The API level is the one that the release announces."""
     assert profile(release).api_level == level
 
@@ -49,13 +49,13 @@ def test_the_api_level_moves_with_the_features(release: str, level: int) -> None
         (b"x", True),
     ],
 )
-def test_a_demanded_level_is_any_integer(demanded: bytes, *, refused: bool) -> None:
-    """A demanded API level may have a sign, and what is no integer is refused."""
+def test_required_api_level_is_refused_if_too_high_or_not_an_integer(demanded: bytes, *, refused: bool) -> None:
+    """A required API level may have a sign, and a non-integer is refused."""
     assert profile("2.15.0").refuses_api_level(demanded) == refused
 
 
-def test_a_release_does_not_know_what_came_later() -> None:
-    """What a later release brought is unknown to those before it, and nothing is unknown to the newest."""
+def test_fields_and_requests_of_later_releases_are_unknown() -> None:
+    """A release does not know the additions of later releases, and the newest release knows all of them."""
     assert "allow_atomic" in profile("2.11.11").newer_members
     assert "allow_atomic" not in profile("2.12.0").newer_members
     assert profile("2.12.8").newer_requests - profile("2.14.0").newer_requests == {"CONSUMER.RESET"}

@@ -1,4 +1,4 @@
-"""Records that no collector of garbage looks at once the core is compiled (``benchmarks/reuse.py``)."""
+"""Records that the garbage collector does not track once the core is compiled (``benchmarks/reuse.py``)."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ def busy_server(storage: bytes) -> VirtualServer:
 
 
 def records() -> list[object]:
-    """All records that the collector knows."""
+    """Return all records that the garbage collector tracks."""
     return [each for each in gc.get_objects() if type(each).__module__ in RECORDS and "__slots__" in vars(type(each))]
 
 
 def leads_to_itself(record: object) -> bool:
-    """Tell whether ``record`` is reached from what it refers to."""
+    """Return whether ``record`` is reachable from its own referents."""
     seen: set[int] = set()
     ahead = gc.get_referents(record)
     while ahead:
@@ -48,8 +48,8 @@ def leads_to_itself(record: object) -> bool:
     return False
 
 
-def test_no_record_is_part_of_a_circle() -> None:
-    """What a server keeps of messages, entries and events never refers back to itself: nothing would free it."""
+def test_no_record_is_part_of_a_reference_cycle() -> None:
+    """A server's records of messages, entries and events are in no reference cycle, which nothing would free."""
     gc.collect()  # Earlier tests may have left servers with clients still connected.
     servers = [busy_server(storage) for storage in (b"memory", b"file")]
     found = records()

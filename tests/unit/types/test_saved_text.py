@@ -9,8 +9,8 @@ from refjs.types.saved_text import as_utf8, encoding_of
 from tests.unit.types.saved_files import ways_to_save
 
 
-def test_a_text_is_the_same_however_it_is_saved() -> None:
-    """Marks and encodings leave no trace; UTF-8 stays as it is."""
+def test_text_decodes_the_same_from_every_encoding() -> None:
+    """Byte-order marks and encodings do not affect the result, and UTF-8 is left unchanged."""
     text = '{"title": "K\u00e4se"}\n'
     for name, data in ways_to_save(text):
         assert as_utf8(data).split() == text.encode().split(), name
@@ -18,6 +18,6 @@ def test_a_text_is_the_same_however_it_is_saved() -> None:
 
 
 @given(st.binary())
-def test_any_bytes_are_some_text(data: bytes) -> None:
-    """What is returned is UTF-8, whatever was in the file."""
+def test_any_bytes_are_converted_to_valid_utf8(data: bytes) -> None:
+    """The result is valid UTF-8, whatever the file contained."""
     as_utf8(data).decode()
