@@ -1,4 +1,4 @@
-"""What the API says of an account, however much is asked of it."""
+"""Account usage, offline streams and bursts of requests in the JetStream API."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from refjs.wire import client as wire
 from tests.support.virtual_api import ask, connect, received
 
 _MANY: Final = 10_500
-"""More than nats-server lets wait by default."""
+"""More requests than nats-server queues by default."""
 
 
 @pytest.mark.req("STR-API-017", "STR-API-018")
-def test_no_request_is_dropped() -> None:
-    """However many requests come at once, of either kind, each is answered, in their order."""
+def test_burst_of_api_requests_is_answered_in_order() -> None:
+    """Every request in a large burst of info and delete requests gets a response, in order."""
     client = connect(VirtualServer())
     kinds = (b"$JS.API.STREAM.INFO.S", b"$JS.API.STREAM.DELETE.S")
     client.send(b"".join([wire.pub(kinds[number % 2], b"", b"answer") for number in range(_MANY)]))
@@ -31,8 +31,8 @@ def test_no_request_is_dropped() -> None:
 
 @pytest.mark.parametrize("release", ["2.10.26", "2.11.0", "2.12.0", "2.15.1"])
 @pytest.mark.req("STR-API-022")
-def test_a_stream_without_a_limit_reserves_nothing(release: str) -> None:
-    """What a stream without ``max_bytes`` reserves is nothing, under every profile."""
+def test_stream_without_max_bytes_reserves_no_storage(release: str) -> None:
+    """A stream without ``max_bytes`` reserves no memory and no storage under any profile."""
     client = connect(VirtualServer(BrokerOptions(profile=profile(release))))
     ask(client, "STREAM.CREATE.S", {"name": "S", "storage": "memory"})
     info = ask(client, "INFO")
@@ -40,7 +40,7 @@ def test_a_stream_without_a_limit_reserves_nothing(release: str) -> None:
 
 
 @pytest.mark.req("STR-INF-009")
-def test_who_copies_a_stream_is_no_consumer_of_it() -> None:
+def test_mirrors_and_sources_are_not_listed_as_consumers() -> None:
     """A mirror and a source are neither counted nor listed among the consumers of their origin."""
     server = VirtualServer()
     client = connect(server)
@@ -59,7 +59,7 @@ def test_who_copies_a_stream_is_no_consumer_of_it() -> None:
 
 @pytest.mark.req("STR-INF-015", "STR-INF-013", "STR-CFG-038", "ERR-10194")
 def test_a_stream_that_an_older_release_cannot_serve_is_offline() -> None:
-    """A release that lacks what a stream needs says so, lists it as missing, serves others, and may delete it."""
+    """An older release reports an unsupported stream as offline and missing, serves others, and can delete it."""
     disk = MemoryDisk()
     client = connect(VirtualServer(disk=disk))
     ask(client, "STREAM.CREATE.NEW", {"name": "NEW", "subjects": ["new"], "allow_batched": True})
@@ -78,8 +78,8 @@ def test_a_stream_that_an_older_release_cannot_serve_is_offline() -> None:
 
 
 @pytest.mark.req("STR-INF-015", "STR-CFG-038", "ERR-10195")
-def test_a_consumer_that_an_older_release_cannot_serve_stops_its_stream() -> None:
-    """It is offline for a reason of its own, and its stream because of it, until the stream is deleted."""
+def test_consumer_unsupported_by_an_older_release_takes_stream_offline() -> None:
+    """The consumer and its stream are offline, each with its own reason, until the stream is deleted."""
     disk = MemoryDisk()
     client = connect(VirtualServer(disk=disk))
     ask(client, "STREAM.CREATE.S", {"name": "S", "subjects": ["s"]})

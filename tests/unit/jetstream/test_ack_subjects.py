@@ -1,4 +1,4 @@
-"""Which subjects are acknowledgements, and which nobody receives."""
+"""Which ack, flow control and direct get subjects the server accepts, and which have no responders."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.support.virtual_api import ask, received
 
 
 def _with_delivery(domain: str, *, new: bool = False) -> tuple[VirtualClient, bytes]:
-    """Return a client that has one message to acknowledge, and what its ack subject says behind ``$JS.ACK.S.C.``."""
+    """Return a client with one message to acknowledge, and the part of its ack subject after ``$JS.ACK.S.C.``."""
     client = VirtualServer(BrokerOptions(domain=domain, new_reply_subjects=new)).connect()
     client.send(wire.connect(b'{"verbose":false,"headers":true,"no_responders":true}') + wire.sub(b"answer", b"1"))
     client.receive()
@@ -40,8 +40,8 @@ def _with_delivery(domain: str, *, new: bool = False) -> tuple[VirtualClient, by
         ("", b"$JS.ACK._.szMpdrwD.S.C.1.1", False),
     ],
 )
-def test_an_ack_has_an_old_and_a_new_form(domain: str, form: bytes, *, taken: bool) -> None:
-    """The new form names the domain and the account, and may go on; where tokens are missing nobody is there."""
+def test_v1_and_v2_ack_subjects_are_accepted_unless_malformed(domain: str, form: bytes, *, taken: bool) -> None:
+    """The v2 form has the domain, the account and optional extra tokens. A truncated subject has no responders."""
     client, numbers = _with_delivery(domain)
     client.send(wire.pub(form.replace(b"%b", numbers), b"", b"answer"))
     (answer,) = received(client)
@@ -51,8 +51,8 @@ def test_an_ack_has_an_old_and_a_new_form(domain: str, form: bytes, *, taken: bo
 
 @pytest.mark.req("CON-DLV-002", "CON-PUL-009")
 @pytest.mark.parametrize(("domain", "place"), [("", b"_"), ("hub", b"hub")])
-def test_a_server_may_send_the_new_form(domain: str, place: bytes) -> None:
-    """Told so, it names domain and account in what it delivers, and takes the ack; a request's bytes pay for it."""
+def test_v2_ack_subjects_are_sent_when_enabled(domain: str, place: bytes) -> None:
+    """Deliveries name the domain and the account, their acks work, and the subject counts towards ``max_bytes``."""
     client, subject = _with_delivery(domain, new=True)
     assert subject.startswith(b"$JS.ACK.%b.szMpdrwD.S.C.1.1.1." % place)
     client.send(wire.pub(subject, b"", b"answer"))
@@ -68,15 +68,15 @@ def test_a_server_may_send_the_new_form(domain: str, place: bytes) -> None:
 
 @pytest.mark.req("STR-MIR-009", "STR-MIR-004")
 @pytest.mark.parametrize(("ts", "read"), [(b"-1", True), (b"-" + b"9" * 40, False), (b"9" * 5_000, False)])
-def test_a_copy_has_a_time_of_64_bits(ts: bytes, *, read: bool) -> None:
-    """What an origin says of its message is believed where it can be stored."""
+def test_ack_subject_timestamp_must_fit_in_64_bits(ts: bytes, *, read: bool) -> None:
+    """The timestamp in an origin's delivery is accepted only if it can be stored."""
     assert (read_delivered(b"$JS.ACK.O.C.1.1.1.%b.0" % ts) is not None) is read
 
 
 @pytest.mark.req("CON-PUL-006")
 @pytest.mark.parametrize("no_wait", [False, True])
-def test_a_request_that_expired_before_it_came_gets_nothing(*, no_wait: bool) -> None:
-    """A negative ``expires`` lies in the past, and what is stored stays where it is."""
+def test_pull_with_negative_expires_times_out_without_messages(*, no_wait: bool) -> None:
+    """A negative ``expires`` is in the past, so no stored message is delivered."""
     client, _ = _with_delivery("")
     client.send(wire.pub(b"S", b"y"))
     body = b'{"batch":2,"expires":-5,"no_wait":%b}' % (b"true" if no_wait else b"false")
@@ -86,8 +86,8 @@ def test_a_request_that_expired_before_it_came_gets_nothing(*, no_wait: bool) ->
 
 
 @pytest.mark.req("STR-DIR-001")
-def test_nobody_reads_directly_from_no_stream() -> None:
-    """A direct read that names no stream has no responder."""
+def test_direct_get_without_a_stream_name_has_no_responders() -> None:
+    """A direct get that names no stream gets the status 503."""
     client, _ = _with_delivery("")
     client.send(wire.pub(b"$JS.API.DIRECT.GET", b"", b"answer"))
     assert [answer.headers.startswith(b"NATS/1.0 503") for answer in received(client)] == [True]
@@ -96,8 +96,8 @@ def test_nobody_reads_directly_from_no_stream() -> None:
 @pytest.mark.req("CON-PSH-004")
 @pytest.mark.parametrize("subject", [b"$JS.FC.S.P.x", b"$JS.FC._.szMpdrwD.S.P.x"])
 @pytest.mark.parametrize("controlled", [False, True])
-def test_flow_control_is_answered_where_it_is_asked_for(subject: bytes, *, controlled: bool) -> None:
-    """Only a consumer with flow control receives what its subscriber says of it."""
+def test_flow_control_subject_has_a_responder_only_if_enabled(subject: bytes, *, controlled: bool) -> None:
+    """Only a consumer with flow control receives its subscriber's flow control responses."""
     client, _ = _with_delivery("")
     config: dict[str, object] = {"name": "P", "durable_name": "P", "deliver_subject": "d"}
     if controlled:

@@ -1,4 +1,4 @@
-"""Acks that come together are one entry, and nobody can tell: what is asked behind them finds them done."""
+"""Acks that arrive together share one log entry. Clients cannot tell, because later requests see their effect."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.support.virtual_api import connect, received
 
 
 def _deliveries(client: VirtualClient, retention: str, count: int) -> list[bytes]:
-    """Store ``count`` messages, have them all delivered, and return where each is acknowledged."""
+    """Store and deliver ``count`` messages, and return their ack subjects."""
     client.send(wire.sub(b"pulled", b"2"))
     stream = {"name": "S", "subjects": ["s"], "storage": "memory", "retention": retention}
     consumer = {"stream_name": "S", "config": {"durable_name": "C", "ack_policy": "explicit"}}
@@ -25,8 +25,8 @@ def _deliveries(client: VirtualClient, retention: str, count: int) -> list[bytes
 
 
 @pytest.mark.req("CON-ACK-001", "CON-ACK-002")
-def test_a_request_behind_acks_finds_them_done() -> None:
-    """In one read: two acks, an info, a third ack, another info; each info counts what came before it."""
+def test_consumer_info_reflects_earlier_acks_in_the_same_read() -> None:
+    """One read holds two acks, an info request, a third ack and another request. Each info counts the earlier acks."""
     client = connect(VirtualServer())
     replies = _deliveries(client, "limits", 4)
     info = wire.pub(b"$JS.API.CONSUMER.INFO.S.C", b"", b"answer")
@@ -38,8 +38,8 @@ def test_a_request_behind_acks_finds_them_done() -> None:
 
 
 @pytest.mark.req("STR-RET-001", "CON-ACK-005")
-def test_what_is_acknowledged_is_gone_for_the_next_request() -> None:
-    """A work queue has let go what was acknowledged before it is read; a refusal behind an ack comes too late."""
+def test_acked_work_queue_message_is_gone_for_the_next_request() -> None:
+    """A work queue removes an acked message before the next get request, and ignores a nak that follows the ack."""
     client = connect(VirtualServer())
     replies = _deliveries(client, "workqueue", 2)
     get = wire.pub(b"$JS.API.STREAM.MSG.GET.S", b'{"seq":1}', b"answer")

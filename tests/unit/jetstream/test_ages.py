@@ -1,4 +1,4 @@
-"""When the messages of a stream with max_age go, watched in virtual time."""
+"""Timestamps of messages and their expiry by max_age, in virtual time."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def _messages(client: VirtualClient) -> object:
 
 
 def _gone_after(removal: str, request: object) -> int:
-    """Return in which ms a message of the 100th goes, when the first one left so before it came."""
+    """Return the millisecond at which a message stored at 100 ms expires, after ``removal`` of the first message."""
     server = VirtualServer()
     client = connect(server)
     ask(client, "STREAM.CREATE.S", _CONFIG)
@@ -54,14 +54,14 @@ def _gone_after(removal: str, request: object) -> int:
         ("UPDATE", {**_CONFIG, "max_age": 850 * MILLISECOND}, 1100),
     ],
 )
-def test_ages_are_looked_at_when_it_was_planned(removal: str, request_body: object, gone: int) -> None:
-    """The first message's time is kept though it left, and 250 ms lie between two looks; an update plans anew."""
+def test_max_age_timer_keeps_its_schedule_until_an_update(removal: str, request_body: object, gone: int) -> None:
+    """The timer outlives the first message, and checks are 250 ms apart. An update sets the timer again."""
     assert _gone_after(removal, request_body) == gone
 
 
 @pytest.mark.req("STR-LIM-010")
-def test_an_update_looks_at_ages_whatever_it_changes() -> None:
-    """What is due less than 250 ms after an update stays until then, also where nothing was changed."""
+def test_any_stream_update_delays_max_age_expiry_by_250_ms() -> None:
+    """A message that is due within 250 ms of an update stays for those 250 ms, even if the update changes nothing."""
     server = VirtualServer()
     client = connect(server)
     ask(client, "STREAM.CREATE.S", _CONFIG)
@@ -75,8 +75,8 @@ def test_an_update_looks_at_ages_whatever_it_changes() -> None:
 
 
 @pytest.mark.req("STR-SEQ-006")
-def test_a_start_time_finds_its_message_while_the_clock_is_behind() -> None:
-    """Messages have different times also when a server's clock is behind that of the last message."""
+def test_start_time_finds_its_message_after_the_clock_goes_back() -> None:
+    """Messages get distinct timestamps even if the server's clock is behind the last message's timestamp."""
     disk = MemoryDisk()
     client = connect(VirtualServer(disk=disk))
     ask(client, "STREAM.CREATE.S", {"name": "S", "subjects": ["s"]})

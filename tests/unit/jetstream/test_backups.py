@@ -1,4 +1,4 @@
-"""Backups and restores over the API, in virtual time: windows, patience, and who is told."""
+"""Backups and restores through the API, in virtual time: flow control windows, timeouts and advisories."""
 
 from __future__ import annotations
 
@@ -33,8 +33,8 @@ def _fill(client: VirtualClient, size: int) -> None:
 
 
 @pytest.mark.req("STR-SNAP-002", "EVT-ADV-010")
-def test_a_backup_goes_no_faster_than_it_is_acknowledged() -> None:
-    """As many chunks as the window has go out; each acknowledgement lets another one go; five silent seconds end it."""
+def test_backup_waits_for_chunk_acks_and_times_out_without_them() -> None:
+    """The server sends one window of chunks, then one chunk per ack. Five seconds without an ack end the backup."""
     server = VirtualServer()
     client = connect(server)
     _fill(client, 640 * KIB)
@@ -57,8 +57,8 @@ def test_a_backup_goes_no_faster_than_it_is_acknowledged() -> None:
 
 
 @pytest.mark.req("STR-SNAP-002", "EVT-ADV-010")
-def test_a_backup_ends_when_nobody_listens_any_more() -> None:
-    """Who listened and stops ends the backup at once; who never came has two seconds, and five more."""
+def test_backup_ends_when_the_deliver_subject_has_no_interest() -> None:
+    """An unsubscribe ends the backup immediately. Without any subscriber it ends after two plus five seconds."""
     server = VirtualServer()
     client = connect(server)
     _fill(client, 640 * KIB)
@@ -80,8 +80,8 @@ def test_a_backup_ends_when_nobody_listens_any_more() -> None:
 
 
 @pytest.mark.req("STR-SNAP-002")
-def test_a_large_backup_takes_turns_with_others() -> None:
-    """A megabyte at most is sent in one turn, whatever the window is; the rest follows by itself."""
+def test_large_backup_sends_at_most_one_megabyte_per_turn() -> None:
+    """One turn sends at most a megabyte, whatever the window size. The rest follows without further input."""
     server = VirtualServer()
     client = connect(server)
     _fill(client, 4096 * KIB)
@@ -122,8 +122,8 @@ def test_a_restore_waits_five_seconds_for_each_chunk() -> None:
 
 
 @pytest.mark.req("STR-RST-002", "STR-RST-003", "STR-DUP-004")
-def test_a_real_backup_is_restored_and_survives_a_restart() -> None:
-    """The backup of a real server becomes a stream on disk, with its consumers and the IDs of its messages."""
+def test_nats_server_backup_is_restored_and_survives_a_restart() -> None:
+    """A backup from nats-server becomes a file stream, with its consumers and message IDs."""
     server = VirtualServer(disk=MemoryDisk(), now=1_797_520_300_000_000_000)
     client = connect(server)
     target = _start_restore(client)
@@ -140,8 +140,8 @@ def test_a_real_backup_is_restored_and_survives_a_restart() -> None:
 
 
 @pytest.mark.req("STR-RST-003")
-def test_a_stream_that_was_restored_half_way_is_born_empty() -> None:
-    """Where the server ended between two parts of a backup nothing of it is there, in a copy of the state too."""
+def test_partly_restored_replica_is_emptied_when_it_is_adopted() -> None:
+    """If the server stopped between two parts of a restore, no message remains, even in a fork of the state."""
     config = StreamConfig(name="S", subjects=["s"])
     replica = Replica(config, 0, DEFAULT)
     codec = GroupCodec()
@@ -154,8 +154,8 @@ def test_a_stream_that_was_restored_half_way_is_born_empty() -> None:
 
 
 @pytest.mark.req("STR-SNAP-002")
-def test_a_backup_of_a_stream_that_is_deleted_is_no_backup() -> None:
-    """Where the stream goes before its backup has ended the client is told, and not left with a part."""
+def test_deleting_the_stream_aborts_its_backup_with_an_error() -> None:
+    """If the stream is deleted during a backup, the client gets an error, so it does not keep a partial backup."""
     server = VirtualServer()
     client = connect(server)
     _fill(client, 640 * KIB)
@@ -170,8 +170,8 @@ def test_a_backup_of_a_stream_that_is_deleted_is_no_backup() -> None:
 
 @pytest.mark.req("STR-RST-002", "STR-RST-003")
 @pytest.mark.parametrize("end", ["nothing more comes", "the server ends", "the name is taken"])
-def test_a_large_restore_that_comes_to_nothing_leaves_nothing(end: str) -> None:
-    """What came of a backup is written as it comes, and is gone again where no stream becomes of it."""
+def test_aborted_large_restore_leaves_no_files(end: str) -> None:
+    """Chunks are written to disk as they arrive, and are removed if the restore does not create a stream."""
     disk = MemoryDisk()
     server = VirtualServer(disk=disk)
     client = connect(server)
@@ -199,7 +199,7 @@ def test_a_large_restore_that_comes_to_nothing_leaves_nothing(end: str) -> None:
 
 
 @pytest.mark.req("STR-RST-003")
-def test_a_restore_with_a_lower_limit_per_subject_keeps_the_newest_messages() -> None:
+def test_restore_with_a_lower_per_subject_limit_keeps_newest_messages() -> None:
     """The response already shows the result, and a restart does not bring the other messages back."""
     server = VirtualServer(disk=MemoryDisk())
     client = connect(server)
@@ -220,8 +220,8 @@ def test_a_restore_with_a_lower_limit_per_subject_keeps_the_newest_messages() ->
 
 @pytest.mark.req("STR-TTL-003", "STR-RST-003")
 @pytest.mark.parametrize("honoured", [True, False])
-def test_a_time_to_live_means_nothing_where_the_stream_allows_none(honoured: bool) -> None:  # noqa: FBT001 - a parameter of the test
-    """A message whose time is over when it is restored goes where such times count, and stays where they do not."""
+def test_restore_applies_message_ttls_only_if_the_stream_allows_them(honoured: bool) -> None:  # noqa: FBT001 - a parameter of the test
+    """A message whose TTL has passed is removed after a restore if the stream allows TTLs, and stays otherwise."""
     server = VirtualServer()
     client = connect(server)
     config = {"name": "S", "subjects": ["s"], "storage": "memory", "allow_msg_ttl": True}
@@ -243,8 +243,8 @@ def test_a_time_to_live_means_nothing_where_the_stream_allows_none(honoured: boo
 
 
 @pytest.mark.req("STR-RST-003", "STR-TRF-006")
-def test_whatever_subject_a_message_has_it_is_restored() -> None:
-    """A subject with an empty token, as transforms make them, comes back from a backup."""
+def test_subject_with_an_empty_token_survives_backup_and_restore() -> None:
+    """A subject with an empty token, which a transform can produce, is restored from a backup."""
     client = connect(VirtualServer())
     transform = {"src": "s.*", "dest": "t.{{split(1,-)}}"}
     config = {"name": "S", "subjects": ["s.*"], "storage": "memory", "subject_transform": transform}
@@ -260,7 +260,7 @@ def test_whatever_subject_a_message_has_it_is_restored() -> None:
 
 
 def _consumer(name: bytes, **state: object) -> bytes:
-    """Return the record of a consumer."""
+    """Return the backup record of a consumer."""
     zero = {"consumer_seq": 0, "stream_seq": 0}
     body = {"config": {"ack_policy": "explicit"}, "state": {"delivered": zero, "ack_floor": zero, **state}}
     return archive.write_record(b"consumers/" + name, EPOCH, 0, 0, json.dumps(body).encode())
@@ -285,8 +285,8 @@ _TOO_FAR: Final = {"consumer_seq": 1, "stream_seq": (1 << 64) - 1}
     ],
     ids=["delivered", "floor", "redelivered", "name", "no name", "subject"],
 )
-def test_a_backup_with_what_cannot_be_is_refused(record: bytes, fault: str) -> None:
-    """Sequences that leave no room to go on, and names that would end a line, are told to whoever restores them."""
+def test_backup_with_invalid_sequences_or_names_is_rejected(record: bytes, fault: str) -> None:
+    """A restore reports an error for sequences that are too high to continue from, and for names with line breaks."""
     client = connect(VirtualServer())
     target = _start_restore(client)
     backup = archive.MAGIC + archive.write_record(b"state.json", EPOCH, 0, 0, b"{}") + record + archive.END

@@ -1,4 +1,4 @@
-"""Atomic batches that nobody commits, in virtual time."""
+"""Timeouts, limits and errors of atomic batches, in virtual time."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def _publish(client: VirtualClient, batch: bytes, sequence: int, commit: bytes =
 
 @pytest.mark.req("STR-BAT-011", "EVT-ADV-009")
 def test_a_batch_that_is_idle_for_ten_seconds_is_abandoned() -> None:
-    """Ten seconds after its last message a batch is dropped, and said to be; what comes later is out of place."""
+    """Ten seconds after its last message, a batch is dropped with an advisory. A later message is rejected."""
     server = VirtualServer()
     client = _client(server)
     _publish(client, b"slow", 1)
@@ -47,8 +47,8 @@ def test_a_batch_that_is_idle_for_ten_seconds_is_abandoned() -> None:
 
 
 @pytest.mark.req("STR-BAT-003", "STR-SEQ-003")
-def test_a_batch_has_the_time_of_its_commit() -> None:
-    """All messages of a batch are stored when it is committed, however long before they came: times never fall."""
+def test_batch_messages_get_the_timestamp_of_the_commit() -> None:
+    """All messages of a batch are stored at the commit, whenever they arrived, so timestamps never decrease."""
     server = VirtualServer()
     client = _client(server)
     _publish(client, b"slow", 1)
@@ -60,7 +60,7 @@ def test_a_batch_has_the_time_of_its_commit() -> None:
 
 @pytest.mark.req("STR-CFG-032")
 def test_disabling_batches_drops_those_that_are_open() -> None:
-    """An update that disables batches forgets those not committed yet."""
+    """An update that disables atomic batches discards the uncommitted ones."""
     server = VirtualServer()
     client = _client(server)
     _publish(client, b"open", 1)
@@ -95,10 +95,10 @@ _TOO_LARGE, _INCOMPLETE, _COMMIT_INVALID = b'"err_code":10199', b'"err_code":101
         (1_000, 1_001, b"eob", b'"count":1000'),
     ],
 )
-def test_only_an_unknown_batch_is_too_large_by_its_sequence(
+def test_high_sequence_is_too_large_only_for_unknown_or_full_batch(
     taken: int, sequence: int, commit: bytes, answer: bytes
 ) -> None:
-    """An open batch is too large when it is full; a sequence that is not its next one is a gap, however large."""
+    """An open batch is too large only if it is full. Any sequence other than the next one is a gap."""
     client = _client(VirtualServer())
     for position in range(1, taken + 1):
         _publish(client, b"open", position)
@@ -106,8 +106,8 @@ def test_only_an_unknown_batch_is_too_large_by_its_sequence(
 
 
 @pytest.mark.req("STR-BAT-014", "STR-BAT-017")
-def test_a_batch_whose_last_header_is_too_much_stores_nothing() -> None:
-    """Under discard new a batch that only the header of its ``eob`` makes too large is refused as a whole."""
+def test_batch_that_exceeds_max_bytes_by_its_commit_header_is_rejected() -> None:
+    """With discard new, a batch is rejected as a whole if only the header that ``eob`` adds makes it too large."""
     client = _client(VirtualServer())
     config = {"name": "B", "subjects": ["b"], "storage": "memory", "allow_atomic": True, "discard": "new"}
     client.send(wire.pub(b"$JS.API.STREAM.UPDATE.B", json.dumps({**config, "max_bytes": 150}).encode()))
@@ -131,8 +131,8 @@ _WRONG = [
 
 
 @pytest.mark.req("STR-BAT-015", "STR-TTL-003")
-def test_of_several_faults_the_first_in_the_order_of_batches_is_told() -> None:
-    """With each fault taken away the next one is told."""
+def test_batch_header_errors_are_reported_in_a_fixed_order() -> None:
+    """Removing the reported fault from a message reveals the error for the next fault."""
     client = _client(VirtualServer())
     for position, (_, _, code) in enumerate(_WRONG):
         batch = [(b"Nats-Batch-Id", b"%d" % position), (b"Nats-Batch-Sequence", b"1"), (b"Nats-Batch-Commit", b"1")]

@@ -1,4 +1,4 @@
-"""What an account, or a server, may keep bounds the messages of batches like all others."""
+"""The storage limits of an account or a server also apply to messages in batches."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _LIMIT: Final = 300
 
 
 def _client() -> VirtualClient:
-    """Return a client whose account may keep 300 bytes, with a stream that takes batches."""
+    """Return a client whose account may store 300 bytes and has a stream that allows batches."""
     limits = JetStreamLimits(max_memory=_LIMIT)
     account = AccountConfig("A", users=(UserConfig(name="a", password="p"),), jetstream=limits)
     client = VirtualServer(BrokerOptions(security=SecurityConfig(accounts=(account,)))).connect()
@@ -46,8 +46,8 @@ def _stored(client: VirtualClient) -> int:
 
 
 @pytest.mark.req("STR-BAT-017", "STR-LIM-012", "ERR-10002")
-def test_a_message_beyond_the_limit_leaves_its_batch_as_it_was() -> None:
-    """What the account has no room for is refused whatever else is wrong with it, and the batch goes on without it."""
+def test_message_over_the_account_limit_leaves_its_batch_open() -> None:
+    """A message that exceeds the account's limit is rejected before other checks, and the batch continues."""
     client = _client()
     assert b'"err_code"' not in _atomic(client, 1, 1)
     assert b'"err_code":10002' in _atomic(client, 2, _LIMIT)
@@ -57,8 +57,8 @@ def test_a_message_beyond_the_limit_leaves_its_batch_as_it_was() -> None:
 
 @pytest.mark.req("STR-BAT-017", "ERR-10002")
 @pytest.mark.parametrize("end", [b"1", b"eob"])
-def test_a_batch_beyond_the_limit_stores_nothing(end: bytes) -> None:
-    """Where each message has room, but not all together, the whole batch is refused."""
+def test_batch_over_the_account_limit_stores_nothing(end: bytes) -> None:
+    """If each message fits but their total does not, the whole batch is rejected."""
     client = _client()
     for sequence in (1, 2, 3):
         assert b'"err_code"' not in _atomic(client, sequence, 60)
@@ -67,7 +67,7 @@ def test_a_batch_beyond_the_limit_stores_nothing(end: bytes) -> None:
 
 
 @pytest.mark.req("STR-BAT-017", "STR-LIM-007")
-def test_a_batch_beyond_what_its_subject_has_left_stores_nothing() -> None:
+def test_batch_over_the_per_subject_limit_stores_nothing() -> None:
     """The subject has room for the batch, and for the message before it, but not for both."""
     client = _client()
     limit = {"discard": "new", "discard_new_per_subject": True, "max_msgs_per_subject": 2}
@@ -79,8 +79,8 @@ def test_a_batch_beyond_what_its_subject_has_left_stores_nothing() -> None:
 
 
 @pytest.mark.req("STR-FST-011", "ERR-10002")
-def test_a_fast_message_beyond_the_limit_is_refused() -> None:
-    """It is refused like any publish, and its place in the batch is still to be taken."""
+def test_fast_batch_message_over_the_account_limit_is_rejected() -> None:
+    """The message is rejected like any other publish, and its batch sequence can be used again."""
     client = _client()
     client.send(wire.pub(b"b", b"x", b"R.f.9.fail.1.0.$FI"))
     client.receive()
@@ -91,8 +91,8 @@ def test_a_fast_message_beyond_the_limit_is_refused() -> None:
 
 
 @pytest.mark.req("STR-PUB-007", "ERR-10109")
-def test_a_sealed_stream_says_so_first() -> None:
-    """Whoever publishes too much to a sealed stream is told that it is sealed."""
+def test_sealed_error_takes_precedence_over_the_account_limit() -> None:
+    """An oversized publish to a sealed stream gets the error for a sealed stream."""
     client = _client()
     client.send(wire.pub(b"$JS.API.STREAM.UPDATE.B", b'{"name":"B","subjects":["b"],"storage":"memory","sealed":true}'))
     client.receive()

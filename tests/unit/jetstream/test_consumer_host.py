@@ -1,4 +1,4 @@
-"""A served consumer: whatever numbers a client writes it goes on, and it finds those who begin to listen."""
+"""A consumer on a server: extreme numbers from clients, start positions, and the detection of new subscribers."""
 
 from __future__ import annotations
 
@@ -15,12 +15,12 @@ from tests.support.call_counts import count_calls
 CONNECT = b'CONNECT {"verbose":false}\r\n'
 INT64_MAX = (1 << 63) - 1
 _IDLE_MAX = 30
-"""How many calls an idle consumer may add to a publish."""
+"""The maximum number of function calls that an idle consumer may add to a publish."""
 ACK = b"$JS.ACK.S.%b.1.%b.%b.1700000000000000000.0"
 
 
 def ask(client: VirtualClient, subject: str, value: object) -> str:
-    """Send a request to the API and return all that came."""
+    """Send an API request and return everything that the client received."""
     body = json.dumps(value).encode()
     client.send(b"SUB in 9\r\nPUB $JS.API.%b in %d\r\n%b\r\nUNSUB 9\r\n" % (subject.encode(), len(body), body))
     return client.receive().decode()
@@ -56,8 +56,8 @@ def _client(server: VirtualServer) -> VirtualClient:
 
 @pytest.mark.req("CON-ACK-001", "CON-DLV-001")
 @pytest.mark.parametrize("consumer_seq", [b"77", b"18446744073709551616", b"9" * 200])
-def test_an_ack_counts_whatever_consumer_sequence_it_names(client: VirtualClient, consumer_seq: bytes) -> None:
-    """A message is acknowledged by its stream sequence, with any number for the consumer's."""
+def test_ack_is_accepted_with_any_consumer_sequence(client: VirtualClient, consumer_seq: bytes) -> None:
+    """The stream sequence identifies the acked message, and the consumer sequence may be any number."""
     consumer(client, "C")
     fetch(client)
     client.send(b"PUB %b 0\r\n\r\n" % (ACK % (b"C", b"1", consumer_seq)))
@@ -66,8 +66,8 @@ def test_an_ack_counts_whatever_consumer_sequence_it_names(client: VirtualClient
 
 @pytest.mark.req("CON-ACK-001")
 @pytest.mark.parametrize("seq", [b"2", b"18446744073709551616", b"9" * 200, b"-1", b"x"])
-def test_an_ack_of_what_was_not_delivered_counts_for_nothing(client: VirtualClient, seq: bytes) -> None:
-    """An ack that names no delivered stream sequence leaves what is pending."""
+def test_ack_of_an_undelivered_sequence_is_ignored(client: VirtualClient, seq: bytes) -> None:
+    """An ack that names no delivered stream sequence leaves the message pending."""
     consumer(client, "C")
     fetch(client)
     client.send(b"PUB %b 0\r\n\r\n" % (ACK % (b"C", seq, b"1")))
@@ -75,8 +75,8 @@ def test_an_ack_of_what_was_not_delivered_counts_for_nothing(client: VirtualClie
 
 
 @pytest.mark.req("CON-CFG-007", "CON-ACK-005")
-def test_the_longest_waits_can_be_written_down(server: VirtualServer, client: VirtualClient) -> None:
-    """A delivery whose ack may take as long as 64 bits say, or whose redelivery is put off that long, has a digest."""
+def test_maximum_ack_wait_and_nak_delay_do_not_overflow(server: VirtualServer, client: VirtualClient) -> None:
+    """The replica still has a digest if the ack wait or the nak delay is the largest 64-bit number."""
     consumer(client, "C", ack_wait=INT64_MAX)
     fetch(client)
     assert server.broker.jetstream is not None
@@ -91,13 +91,13 @@ def test_the_longest_waits_can_be_written_down(server: VirtualServer, client: Vi
 @pytest.mark.req("CON-ACK-005")
 @pytest.mark.parametrize(("consumer_seq", "counts"), [(b"1", False), (b"2", True)])
 @pytest.mark.parametrize("policy", ["all", "explicit"])
-def test_a_refusal_counts_above_the_ack_floor(
+def test_nak_at_or_below_the_ack_floor_is_ignored(
     client: VirtualClient,
     policy: str,
     consumer_seq: bytes,
     counts: bool,  # noqa: FBT001
 ) -> None:
-    """A nak that names a consumer sequence up to the ack floor's changes nothing, and nothing is said of it."""
+    """A nak with a consumer sequence at or below the ack floor causes no redelivery and no advisory."""
     consumer(client, "C", ack_policy=policy)
     fetch(client)
     client.send(b"SUB $JS.EVENT.ADVISORY.CONSUMER.MSG_NAKED.> 7\r\nPUB s 1\r\ny\r\n")
@@ -112,14 +112,14 @@ def test_a_refusal_counts_above_the_ack_floor(
 @pytest.mark.req("CON-CFG-014")
 @pytest.mark.parametrize("frequency", ["9223372036854775808", "-9223372036854775809", "9" * 5_000 + "%"])
 def test_a_sampling_frequency_beyond_64_bits_is_refused(client: VirtualClient, frequency: str) -> None:
-    """A frequency that is a number and too large is out of range."""
+    """A numeric sampling frequency that does not fit in 64 bits is reported as out of range."""
     number = frequency.removesuffix("%")
     assert f'parsing \\"{number}\\": value out of range' in consumer(client, "C", sample_freq=frequency)
 
 
 @pytest.mark.req("CON-PSH-002")
 def test_push_begins_with_interest_in_the_new_deliver_subject(client: VirtualClient) -> None:
-    """After an update of the deliver subject, a subscription to the new one gets what is stored."""
+    """After an update of the deliver subject, a subscriber of the new subject receives the stored messages."""
     consumer(client, "C", deliver_subject="one")
     consumer(client, "C", deliver_subject="two")
     client.send(b"SUB two 7\r\n")
@@ -128,7 +128,7 @@ def test_push_begins_with_interest_in_the_new_deliver_subject(client: VirtualCli
 
 @pytest.mark.req("CON-PSH-002")
 def test_consumers_may_share_a_deliver_subject(client: VirtualClient) -> None:
-    """Of several consumers with one deliver subject each begins when somebody listens, also once others are gone."""
+    """Consumers that share a deliver subject all start when it has a subscriber, even after one is deleted."""
     for name in ("A", "B", "C"):
         consumer(client, name, deliver_subject="one")
     ask(client, "CONSUMER.DELETE.S.C", {})
@@ -140,8 +140,8 @@ def test_consumers_may_share_a_deliver_subject(client: VirtualClient) -> None:
 
 
 @pytest.mark.req("CON-POS-005")
-def test_each_filter_begins_at_the_start_time(server: VirtualServer, client: VirtualClient) -> None:
-    """A filter that nothing had passed before the start time leaves out nothing of what passes the others."""
+def test_start_time_with_several_filters_skips_no_message(server: VirtualServer, client: VirtualClient) -> None:
+    """A filter without a match before the start time does not cause matches of the other filters to be skipped."""
     ask(client, "STREAM.UPDATE.S", {"name": "S", "subjects": ["s", "t"]})
     server.advance(SECOND)
     start = format_time(server.now)
@@ -163,10 +163,10 @@ def test_each_filter_begins_at_the_start_time(server: VirtualServer, client: Vir
         ("last_per_subject", 2, b"abcabca", (6, 4, 5, 6)),
     ],
 )
-def test_where_a_filter_begins(
+def test_filtered_consumer_reports_start_position_like_nats_server(
     server: VirtualServer, client: VirtualClient, policy: str, kept: int, stored: bytes, places: tuple[int, ...]
 ) -> None:
-    """A filtered consumer tells the place before its first message as nats-server does."""
+    """A new filtered consumer reports the same delivered stream sequence as in nats-server."""
     ask(client, "STREAM.CREATE.U", {"name": "U", "subjects": ["u.*"], "max_msgs_per_subject": kept})
     start = {"opt_start_time": format_time(server.now)} if policy == "by_start_time" else {}
     server.advance(SECOND)
@@ -180,8 +180,8 @@ def test_where_a_filter_begins(
 
 
 @pytest.mark.req("CON-POS-006")
-def test_a_last_message_waits_for_somebody_who_may_have_it(client: VirtualClient) -> None:
-    """A request that waits for more messages than there are takes nothing from the next one."""
+def test_last_per_subject_message_skips_an_ineligible_overflow_pull(client: VirtualClient) -> None:
+    """A request whose ``min_pending`` is not reached does not take the message away from the next request."""
     groups = {"priority_policy": "overflow", "priority_groups": ["g"]}
     consumer(client, "C", deliver_policy="last_per_subject", filter_subjects=["s"], **groups)
     for sid, wish in ((b"7", b',"min_pending":9'), (b"8", b"")):
@@ -192,8 +192,8 @@ def test_a_last_message_waits_for_somebody_who_may_have_it(client: VirtualClient
 
 
 @pytest.mark.req("CON-PRG-008")
-def test_a_purge_makes_room_for_who_waits(client: VirtualClient) -> None:
-    """Where open acks stood in the way of the next message, it goes out as soon as a purge ends them."""
+def test_purge_unblocks_a_pull_waiting_on_max_ack_pending(client: VirtualClient) -> None:
+    """If pending acks block the next message, it is delivered as soon as a purge removes them."""
     consumer(client, "C", max_ack_pending=1)
     client.send(b"PUB s 1\r\ny\r\n")
     fetch(client)
@@ -203,10 +203,8 @@ def test_a_purge_makes_room_for_who_waits(client: VirtualClient) -> None:
 
 
 @pytest.mark.req("CON-ACK-012", "CON-PUL-007")
-def test_who_will_not_wait_gets_what_a_given_up_message_makes_room_for(
-    server: VirtualServer, client: VirtualClient
-) -> None:
-    """A message that was delivered as often as it may be holds nothing up, also for a request with ``no_wait``."""
+def test_no_wait_pull_is_not_blocked_by_a_message_at_max_deliver(server: VirtualServer, client: VirtualClient) -> None:
+    """A message that has reached ``max_deliver`` does not block later messages, even for a ``no_wait`` request."""
     consumer(client, "C", max_ack_pending=1, max_deliver=2, ack_wait=SECOND)
     client.send(b"PUB s 1\r\ny\r\nSUB box 8\r\nPUB $JS.API.CONSUMER.MSG.NEXT.S.C box 1\r\n2\r\n")
     server.advance(3 * SECOND)
@@ -217,8 +215,8 @@ def test_who_will_not_wait_gets_what_a_given_up_message_makes_room_for(
 
 
 @pytest.mark.skipif(CORE_IS_COMPILED, reason="calls inside of compiled code are not seen")
-def test_a_consumer_that_no_request_asks_costs_a_publish_little(client: VirtualClient) -> None:
-    """A published message makes a pull consumer look for messages only where a request waits for them."""
+def test_idle_pull_consumer_adds_little_work_to_a_publish(client: VirtualClient) -> None:
+    """A publish makes a pull consumer look for messages only if a pull request is waiting."""
     alone = count_calls(lambda: client.send(b"PUB s 1\r\nx\r\n"))
     consumer(client, "C")
     client.send(b"PUB s 1\r\nx\r\n")

@@ -1,4 +1,4 @@
-"""Consumers through restarts, silence and pauses, in virtual time."""
+"""The lifecycle of consumers: restarts, inactivity and pauses, in virtual time."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _INBOX: Final = b"in"
 
 
 class User:
-    """Somebody who asks the API and looks at what comes."""
+    """A client that sends API requests and reads the responses."""
 
     def __init__(self, server: VirtualServer) -> None:
         self.client: VirtualClient = server.connect()
@@ -29,13 +29,13 @@ class User:
         self.client.receive()
 
     def ask(self, endpoint: str, body: object = None) -> bytes:
-        """Return what comes at once after a request."""
+        """Send a request and return the immediate response."""
         text = b"" if body is None else json.dumps(body).encode()
         self.client.send(wire.pub(f"$JS.API.{endpoint}".encode(), text, _INBOX))
         return self.client.receive()
 
     def create(self, storage: str = "file", **consumer: object) -> bytes:
-        """Make the stream S and a consumer of it, called C unless it has another name."""
+        """Create the stream S and a consumer, which is named C by default."""
         self.ask("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "storage": storage})
         config = {"name": "C", "ack_policy": "explicit", **consumer}
         return self.ask(f"CONSUMER.CREATE.S.{config['name']}", {"stream_name": "S", "config": config})
@@ -47,8 +47,8 @@ class User:
 
 
 @pytest.mark.req("CON-POS-012")
-def test_a_restart_keeps_what_is_pending() -> None:
-    """What was delivered and not acknowledged comes again after a restart, once its ack wait is over."""
+def test_pending_acks_survive_a_restart() -> None:
+    """An unacknowledged message is redelivered after a restart, when its ack wait expires."""
     server = VirtualServer()
     user = User(server)
     user.create(durable_name="C", ack_wait=10 * SECOND)
@@ -68,8 +68,8 @@ def test_a_restart_keeps_what_is_pending() -> None:
 
 @pytest.mark.req("CON-POS-013", "CON-INA-002", "CON-INA-003")
 @pytest.mark.parametrize("durable", [{}, {"durable_name": "C"}])
-def test_who_is_silent_for_too_long_is_removed(durable: dict[str, str]) -> None:
-    """A consumer survives a restart and goes, with an advisory, when nobody used it for its threshold."""
+def test_inactive_consumer_is_deleted_after_a_restart(durable: dict[str, str]) -> None:
+    """A consumer survives a restart, and is deleted with an advisory when its inactive threshold has passed."""
     server = VirtualServer()
     User(server).create(inactive_threshold=5 * SECOND, **durable)
     server.restart()
@@ -83,8 +83,8 @@ def test_who_is_silent_for_too_long_is_removed(durable: dict[str, str]) -> None:
 
 
 @pytest.mark.req("CON-ACK-015")
-def test_an_acknowledgement_is_a_sign_of_life() -> None:
-    """The time without use counts from the last acknowledgement."""
+def test_ack_resets_the_inactivity_timer() -> None:
+    """Inactivity is measured from the last ack."""
     server = VirtualServer()
     user = User(server)
     user.create(inactive_threshold=5 * SECOND)
@@ -112,8 +112,8 @@ def test_an_acknowledgement_is_a_sign_of_life() -> None:
         ({"ack_wait": 3, "deliver_subject": "nobody"}, b"", 1),
     ],
 )
-def test_what_is_pending_keeps_its_consumer(config: dict[str, object], ack: bytes, gone: int) -> None:
-    """Silence counts from the end of the last ack wait, and for what is due again from that of one more.
+def test_pending_acks_delay_deletion_for_inactivity(config: dict[str, object], ack: bytes, gone: int) -> None:
+    """Inactivity is measured from the end of the last ack wait, plus one more ack wait if a redelivery is due.
 
     All times are in seconds.
     """
@@ -134,8 +134,8 @@ def test_what_is_pending_keeps_its_consumer(config: dict[str, object], ack: byte
 
 @pytest.mark.req("CON-PSH-005")
 @pytest.mark.parametrize("listens", [1900, 2100, 3900])
-def test_a_subscriber_may_come_back_within_the_threshold(listens: int) -> None:
-    """A push consumer goes when nobody has listened for its threshold, however long somebody did before, in ms."""
+def test_push_consumer_inactivity_starts_at_the_unsubscribe(listens: int) -> None:
+    """A push consumer is deleted one threshold after its subscriber leaves. ``listens`` is in milliseconds."""
     server = VirtualServer()
     user = User(server)
     user.client.send(wire.sub(b"out", b"3"))
@@ -149,8 +149,8 @@ def test_a_subscriber_may_come_back_within_the_threshold(listens: int) -> None:
 
 
 @pytest.mark.req("CON-ACK-013", "CON-PUL-013")
-def test_nothing_is_given_up_for_who_left() -> None:
-    """Once another request has ended, one whose inbox is gone does not let the last delivery be the last word."""
+def test_pull_without_interest_does_not_trigger_max_deliver_advisory() -> None:
+    """After another request has expired, a request whose inbox has no subscriber does not trigger the advisory."""
     server = VirtualServer(BrokerOptions(profile=profile("2.15.3")))
     user = User(server)
     user.client.send(wire.sub(b"$JS.EVENT.ADVISORY.CONSUMER.MAX_DELIVERIES.>", b"3") + wire.sub(b"gone", b"4"))
@@ -166,8 +166,8 @@ def test_nothing_is_given_up_for_who_left() -> None:
 
 
 @pytest.mark.req("CON-PUL-015")
-def test_a_limit_on_waiting_forces_nobody_to_say_how_long() -> None:
-    """A request that does not say when it expires is served, whatever `max_expires` is."""
+def test_pull_without_expires_is_served_despite_max_expires() -> None:
+    """A pull request without ``expires`` is served, whatever `max_expires` is."""
     user = User(VirtualServer())
     user.create(max_expires=SECOND)
     assert user.ask("CONSUMER.MSG.NEXT.S.C", {"batch": 1}) == b""
@@ -176,8 +176,8 @@ def test_a_limit_on_waiting_forces_nobody_to_say_how_long() -> None:
 
 
 @pytest.mark.req("CON-PAU-004")
-def test_who_waits_is_served_when_a_pause_is_called_off() -> None:
-    """An explicit resume delivers at once what somebody waits for."""
+def test_resume_serves_a_waiting_pull_immediately() -> None:
+    """An explicit resume immediately delivers the message to the waiting request."""
     user = User(VirtualServer())
     user.create(pause_until="2090-01-01T00:00:00Z")
     user.publish(1)
@@ -187,8 +187,8 @@ def test_who_waits_is_served_when_a_pause_is_called_off() -> None:
 
 @pytest.mark.req("CON-PSH-004")
 @pytest.mark.parametrize(("new", "place"), [(False, b""), (True, b"_.szMpdrwD.")])
-def test_flow_control_waits_for_its_answer(place: bytes, *, new: bool) -> None:
-    """Deliveries stop where the window is full, until the client answers the request, in the form that it has."""
+def test_flow_control_stalls_delivery_until_the_client_responds(place: bytes, *, new: bool) -> None:
+    """Deliveries stop when the window is full, until the client responds on the exact subject of the request."""
     user = User(VirtualServer(BrokerOptions(new_reply_subjects=new)))
     user.client.send(wire.sub(b"out", b"3"))
     user.publish(40, 100_000)
@@ -207,7 +207,7 @@ def test_flow_control_waits_for_its_answer(place: bytes, *, new: bool) -> None:
 
 @pytest.mark.req("CON-PSH-006")
 def test_a_rate_limit_spreads_deliveries() -> None:
-    """As many bytes as the largest message may have go out at once, and then 1,000 a second, however many wait."""
+    """The initial burst is as large as the maximum message size. After it, 1,000 bytes are sent per second."""
     server = VirtualServer()
     user = User(server)
     user.client.send(wire.sub(b"out", b"3"))
@@ -221,7 +221,7 @@ def test_a_rate_limit_spreads_deliveries() -> None:
 
 @pytest.mark.req("CON-PSH-006")
 def test_a_rate_limit_lets_small_backlogs_pass() -> None:
-    """Where messages may be large, many small ones go out at once."""
+    """If the maximum message size is large, many small messages are sent in one burst."""
     user = User(VirtualServer())
     user.client.send(wire.sub(b"out", b"3"))
     user.create(storage="memory", deliver_subject="out", rate_limit_bps=8_000)
@@ -230,8 +230,8 @@ def test_a_rate_limit_lets_small_backlogs_pass() -> None:
 
 
 @pytest.mark.req("CON-PSH-008")
-def test_a_new_deliver_subject_gets_what_is_pending() -> None:
-    """What was delivered to the old subject and not acknowledged comes to the new one at once, in order."""
+def test_new_deliver_subject_gets_unacked_messages_again() -> None:
+    """Unacknowledged messages are redelivered to the new subject immediately and in order."""
     user = User(VirtualServer())
     user.client.send(wire.sub(b"out", b"3"))
     user.create(storage="memory", durable_name="C", deliver_subject="out")
@@ -245,8 +245,8 @@ def test_a_new_deliver_subject_gets_what_is_pending() -> None:
 
 @pytest.mark.req("CON-PSH-001")
 @pytest.mark.parametrize(("count", "size", "first"), [(3000, 1, 1024), (12, 1 << 20, 5)])
-def test_a_backlog_leaves_turns_to_others(count: int, size: int, first: int) -> None:
-    """Who subscribes to a large backlog gets a part of it in a turn, and the rest when others had theirs, in order."""
+def test_large_push_backlog_does_not_block_other_clients(count: int, size: int, first: int) -> None:
+    """A subscriber gets part of a large backlog in one turn, and the rest in order after others are served."""
     server = VirtualServer()
     publisher = User(server)
     publisher.create("memory", deliver_subject="push", ack_policy="none")
@@ -261,7 +261,7 @@ def test_a_backlog_leaves_turns_to_others(count: int, size: int, first: int) -> 
 
 
 @pytest.mark.req("CON-CFG-024")
-def test_what_is_kept_in_memory_ends_with_the_server() -> None:
+def test_durable_with_mem_storage_is_lost_on_restart() -> None:
     """A durable consumer with its state in memory is gone after a restart, and cannot be moved to disk by an update."""
     server = VirtualServer()
     user = User(server)
@@ -272,8 +272,8 @@ def test_what_is_kept_in_memory_ends_with_the_server() -> None:
 
 
 @pytest.mark.req("CON-RST-004")
-def test_what_lies_before_a_reset_is_not_waited_for() -> None:
-    """A consumer that is reset beyond the end counts nothing below; an interest stream keeps nothing for it."""
+def test_reset_beyond_the_last_sequence_skips_earlier_messages() -> None:
+    """Messages below the reset sequence are not pending, and an interest stream does not keep them."""
     server = VirtualServer()
     user = User(server)
     user.ask("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "storage": "memory", "retention": "interest"})
@@ -288,7 +288,7 @@ def test_what_lies_before_a_reset_is_not_waited_for() -> None:
 
 
 def _turns_of(server: VirtualServer, duration: Nanos) -> int:
-    """Return how often the server wakes up by itself in ``duration``, and stop where it does so without end."""
+    """Return how many timer wakeups the server has in ``duration``. The count is capped to stop an endless loop."""
     end, turns = server.now + duration, 0
     due = server.broker.next_deadline()
     while due is not None and due <= end and turns < 1000:
@@ -301,8 +301,8 @@ def _turns_of(server: VirtualServer, duration: Nanos) -> int:
 
 @pytest.mark.req("CON-PUL-010")
 @pytest.mark.parametrize(("interval", "most"), [(-1, 0), (-(1 << 62), 0), (1, 10), (2 * MILLISECOND, 5)])
-def test_a_request_cannot_ask_for_heartbeats_without_end(interval: int, most: int) -> None:
-    """A negative interval asks for none, and one that is next to nothing for a thousand in a second."""
+def test_pull_heartbeats_are_limited_to_one_per_millisecond(interval: int, most: int) -> None:
+    """A negative interval disables heartbeats, and a tiny interval gives 1,000 per second."""
     server = VirtualServer()
     user = User(server)
     user.create()
@@ -314,8 +314,8 @@ def test_a_request_cannot_ask_for_heartbeats_without_end(interval: int, most: in
 
 @pytest.mark.req("CON-ACK-011", "CON-INA-001")
 @pytest.mark.parametrize("wait", [{"ack_wait": 1}, {"backoff": [1, 1]}, {"inactive_threshold": 1}])
-def test_a_consumer_cannot_keep_the_server_awake(wait: dict[str, object]) -> None:
-    """Times of a nanosecond wake the server about a thousand times in a second."""
+def test_nanosecond_timeouts_do_not_cause_a_busy_loop(wait: dict[str, object]) -> None:
+    """A timeout of one nanosecond wakes the server about 1,000 times per second."""
     server = VirtualServer()
     user = User(server)
     user.client.send(wire.sub(b"out", b"3"))
@@ -325,8 +325,8 @@ def test_a_consumer_cannot_keep_the_server_awake(wait: dict[str, object]) -> Non
 
 
 @pytest.mark.req("CON-PUL-021", "CON-PUL-004")
-def test_who_waits_for_messages_is_told() -> None:
-    """Each inbox that waits hears ``409 Server Shutdown`` with what its last request still asks for."""
+def test_waiting_pulls_get_409_on_server_shutdown() -> None:
+    """Each waiting inbox gets ``409 Server Shutdown`` with the remaining counts of its last request."""
     server = VirtualServer()
     client = connect(server)
     ask(client, "STREAM.CREATE.S", {"name": "S", "subjects": ["s"]})
@@ -351,8 +351,8 @@ def test_who_waits_for_messages_is_told() -> None:
 
 @pytest.mark.req("CON-PUL-007", "CON-PUL-008")
 @pytest.mark.parametrize("expires", [{}, {"expires": 60 * SECOND}], ids=["no time", "a minute"])
-def test_a_request_waits_for_acks_though_not_for_messages(expires: dict[str, int]) -> None:
-    """A request that would not wait gets the rest of its messages as acknowledgements make room."""
+def test_no_wait_pull_continues_when_acks_free_max_ack_pending(expires: dict[str, int]) -> None:
+    """A ``no_wait`` request gets the rest of its messages as acks make room."""
     client = connect(VirtualServer())
     ask(client, "STREAM.CREATE.S", {"name": "S", "subjects": ["s"]})
     config = {"name": "C", "ack_policy": "explicit", "max_ack_pending": 2}
@@ -367,7 +367,7 @@ def test_a_request_waits_for_acks_though_not_for_messages(expires: dict[str, int
 
 
 @pytest.mark.req("CON-CFG-022")
-def test_an_update_makes_no_consumer_ephemeral() -> None:
+def test_update_does_not_add_a_default_inactive_threshold() -> None:
     """Up to 2.15.3, a durable consumer that is updated without its durable name gets no threshold."""
     user = User(VirtualServer(BrokerOptions(profile=profile("2.15.3"))))
     assert b"inactive_threshold" not in user.create(durable_name="C")
@@ -379,8 +379,8 @@ def test_an_update_makes_no_consumer_ephemeral() -> None:
 
 
 @pytest.mark.req("CON-PSH-002")
-def test_an_answer_to_a_move_does_not_say_that_somebody_listens() -> None:
-    """A consumer that is moved to a subject with a subscriber delivers there, and shows it from the next answer on."""
+def test_deliver_subject_update_response_omits_push_bound() -> None:
+    """A consumer that is moved to a subject with a subscriber shows ``push_bound`` only in later responses."""
     user = User(VirtualServer())
     user.create(durable_name="C", deliver_subject="old")
     user.client.send(wire.sub(b"new", b"3"))
@@ -389,8 +389,8 @@ def test_an_answer_to_a_move_does_not_say_that_somebody_listens() -> None:
 
 
 @pytest.mark.req("CON-PUL-004")
-def test_a_negative_limit_of_bytes_is_shown_as_it_was_given() -> None:
-    """A request whose limit is below zero gets messages of any size, and is told that limit when it ends."""
+def test_negative_max_bytes_is_unlimited_and_echoed_on_timeout() -> None:
+    """A request with a negative ``max_bytes`` gets messages of any size, and its timeout status repeats the value."""
     server = VirtualServer()
     user = User(server)
     user.create(durable_name="C")
@@ -402,8 +402,8 @@ def test_a_negative_limit_of_bytes_is_shown_as_it_was_given() -> None:
 
 
 @pytest.mark.req("PRO-SUB-002", "CON-PUL-013")
-def test_a_refused_subscription_is_no_interest() -> None:
-    """A client that has left is not served, whatever another one tried to subscribe to (docs/divergences.md)."""
+def test_rejected_subscription_does_not_count_as_interest() -> None:
+    """A rejected subscription does not keep the pull request of an unsubscribed inbox alive (docs/divergences.md)."""
     server = VirtualServer()
     user = User(server)
     user.create(durable_name="C")

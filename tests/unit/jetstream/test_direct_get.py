@@ -1,4 +1,4 @@
-"""Direct reads of many messages, and how much of them goes out at once."""
+"""Batched direct get requests, and how much of their responses is sent at once."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from tests.support.virtual_api import ask, connect, received
 
 
 def _readers() -> tuple[VirtualServer, VirtualClient]:
-    """Return a client that has sent, in one write, three requests for the 9 MB of a stream, each with an inbox."""
+    """Return a client that has sent three requests for a 9 MB stream in one write, each with its own inbox."""
     server = VirtualServer()
     client = connect(server)
     ask(client, "STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "allow_direct": True})
@@ -23,8 +23,8 @@ def _readers() -> tuple[VirtualServer, VirtualClient]:
 
 
 @pytest.mark.req("STR-DIR-006")
-def test_large_answers_go_out_one_after_the_other() -> None:
-    """Once 8 MiB went out the next request waits until they are written, and is answered if somebody still listens."""
+def test_large_responses_are_sent_one_at_a_time() -> None:
+    """After 8 MiB, the next request waits for the write to finish. It is served if its inbox still has interest."""
     server, client = _readers()
     assert [message.subject for message in received(client)] == [b"in.2"] * 10
     client.send(wire.unsub(b"3"))
@@ -33,8 +33,8 @@ def test_large_answers_go_out_one_after_the_other() -> None:
 
 
 @pytest.mark.req("STR-DEL-001", "STR-DIR-006")
-def test_nothing_is_read_of_a_stream_that_is_gone() -> None:
-    """Who waits when the stream is deleted gets nothing more, and no message is called lost."""
+def test_queued_requests_are_dropped_when_the_stream_is_deleted() -> None:
+    """A request that is queued when the stream is deleted gets no response, and no lost message is logged."""
     server, client = _readers()
     client.receive()
     ask(client, "STREAM.DELETE.S")
@@ -44,8 +44,8 @@ def test_nothing_is_read_of_a_stream_that_is_gone() -> None:
 
 
 @pytest.mark.req("STR-DIR-008")
-def test_a_negative_batch_gets_its_end_alone() -> None:
-    """Whether there is a message or not, nothing was asked for, and nothing is missing."""
+def test_negative_batch_gets_only_the_end_of_batch_status() -> None:
+    """A negative batch requests no message, so the response is the same for an empty and a non-empty stream."""
     server = VirtualServer()
     client = connect(server)
     ask(client, "STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "allow_direct": True})

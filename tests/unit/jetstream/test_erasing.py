@@ -1,4 +1,4 @@
-"""What is erased is gone from memory: nothing keeps it, whatever made it go."""
+"""A removed message does not stay in memory, whatever the reason for its removal."""
 
 from __future__ import annotations
 
@@ -45,8 +45,8 @@ WAYS: Final[dict[str, Callable[[VirtualServer, VirtualClient], None]]] = {
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("storage", ["memory", "file"])
 @pytest.mark.req("STR-MDEL-001", "STR-PRG-002")
-def test_nothing_keeps_what_was_erased(way: str, storage: str) -> None:
-    """Once a message has left its stream nothing refers to its bytes any more, though a consumer had it pending."""
+def test_removed_message_body_is_released_from_memory(way: str, storage: str) -> None:
+    """Nothing refers to the body of a removed message, even if a consumer had the message pending."""
     server = VirtualServer()
     client = server.connect()
     client.send(wire.connect(b'{"verbose":false,"pedantic":false,"headers":true}') + wire.sub(b"answer", b"1"))
@@ -75,8 +75,8 @@ def test_nothing_keeps_what_was_erased(way: str, storage: str) -> None:
 
 
 @pytest.mark.req("STR-DEL-001")
-def test_nothing_of_a_deleted_streams_messages_is_on_the_disk() -> None:
-    """What it was configured as may stand in the log of the metadata until that is compacted."""
+def test_deleted_stream_leaves_no_message_data_on_disk() -> None:
+    """Only the stream's configuration may remain, in the metadata log, until that log is compacted."""
     disk = MemoryDisk()
     client = connect(VirtualServer(disk=disk))
     ask(client, "STREAM.CREATE.S", {"name": "S", "subjects": ["s.>"], "description": "DESCRIPTION"})

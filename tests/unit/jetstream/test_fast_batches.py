@@ -1,4 +1,4 @@
-"""What a fast batch acknowledges where messages are missing, repeated or refused, in virtual time."""
+"""The acks of a fast batch with missing, duplicate or rejected messages, in virtual time."""
 
 from __future__ import annotations
 
@@ -39,7 +39,11 @@ def _client() -> VirtualClient:
 
 
 def _play(flow: int, mode: str, steps: str) -> str:
-    """Return the answers to ``steps``: sequence, operation, then m: known ID, !: refused, ^: needs a newer server."""
+    """Return the responses to ``steps``.
+
+    A step is a sequence, an operation and an optional flag: ``m`` for a known ID, ``!`` for a message that is rejected,
+    and ``^`` for a message that needs a newer server.
+    """
     client = _client()
     for step in steps.split():
         position = step.rstrip("m!^")
@@ -62,8 +66,8 @@ def _play(flow: int, mode: str, steps: str) -> str:
         (10, "1.0 35.4 36.1 37.3", "ack 0+10, gap 2<36, ack 30+10, end 3 of 36"),
     ],
 )
-def test_a_ping_ahead_takes_the_batch_there(flow: int, steps: str, answers: str) -> None:
-    """A gap that a ping shows is told once, and acknowledged like one that a message shows."""
+def test_ping_with_a_later_sequence_reports_the_gap_once(flow: int, steps: str, answers: str) -> None:
+    """A gap that a ping reveals is reported once, and is acknowledged like a gap that a message reveals."""
     assert _play(flow, "ok", steps) == answers
 
 
@@ -81,20 +85,20 @@ def test_a_ping_ahead_takes_the_batch_there(flow: int, steps: str, answers: str)
         (2, "ok", "1.0 2.2", "ack 0+2, end 3 of 2"),
     ],
 )
-def test_a_duplicate_ends_a_batch(flow: int, mode: str, steps: str, answers: str) -> None:
-    """A duplicate as the end is acknowledged when that is due, then the batch; alone it is told to be a duplicate."""
+def test_duplicate_as_the_last_message_still_commits_the_batch(flow: int, mode: str, steps: str, answers: str) -> None:
+    """A final duplicate gets a flow ack if one is due, then the batch ack. Alone, it is reported as a duplicate."""
     assert _play(flow, mode, steps) == answers
 
 
 @pytest.mark.req("STR-FST-006", "STR-FST-007")
-def test_a_step_back_behind_a_refusal_ends_the_batch() -> None:
-    """Whoever publishes is told what is stored, also where the last message was refused (docs/divergences.md)."""
+def test_earlier_sequence_after_a_rejected_message_ends_the_batch() -> None:
+    """The publisher learns what was stored, even if the last message was rejected (docs/divergences.md)."""
     assert _play(9, "ok", "1.0 2.1! 1.0") == "ack 0+9, err 2, gap 3<1, end 2 of 2"
 
 
 @pytest.mark.req("STR-FST-012")
 @pytest.mark.parametrize("mode", ["ok", "fail"])
 def test_a_message_that_needs_a_newer_server_ends_its_batch(mode: str) -> None:
-    """What was stored stays, and the batch is unknown from then on."""
+    """Stored messages remain, and the batch is unknown afterwards."""
     assert _play(10, mode, "1.0^ 2.1") == "refused 10185, refused 10208"
     assert _play(10, mode, "1.0 2.1^ 3.2") == "ack 0+10, refused 10185, refused 10208"

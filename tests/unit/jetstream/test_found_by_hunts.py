@@ -1,4 +1,4 @@
-"""Rules in which random traces showed refjs to differ from nats-server 2.15.4. Each trace is the shrunk one."""
+"""Rules for which random traces revealed differences from nats-server 2.15.4. Each test uses the shrunk trace."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def test_a_consumer_request_is_decoded_before_its_api_level_is_checked(policy: s
 @pytest.mark.parametrize(
     ("name", "after_ms", "code"), [("durable_name", 9_000, None), ("name", 4_000, None), ("name", 9_000, 10014)]
 )
-def test_a_negative_threshold_in_the_streams_limits_counts_as_none(name: str, after_ms: int, code: int | None) -> None:
+def test_negative_inactive_threshold_in_consumer_limits_is_ignored(name: str, after_ms: int, code: int | None) -> None:
     """A durable consumer stays, and an ephemeral one gets the default of 5 s."""
     trace = TraceBuilder()
     trace.create(consumer_limits={"inactive_threshold": -1})
@@ -41,7 +41,7 @@ def test_a_negative_threshold_in_the_streams_limits_counts_as_none(name: str, af
 
 @pytest.mark.req("STR-BAT-012")
 @pytest.mark.parametrize(("subject", "code", "stored"), [("%.a", 10111, 0), ("%.b", None, 2)])
-def test_a_batch_is_refused_if_its_schedule_would_replace_one_of_its_messages(
+def test_batch_is_rejected_if_its_schedule_rolls_up_its_own_message(
     subject: str, code: int | None, stored: int
 ) -> None:
     """A schedule is a rollup of its subject, even without the header."""
@@ -73,7 +73,7 @@ def test_a_restored_mirror_serves_direct_gets_if_its_origin_does() -> None:
 
 
 @pytest.mark.req("STR-FST-007", "STR-BAT-015")
-def test_a_fast_batch_message_with_two_faults_gets_the_error_of_an_atomic_batch() -> None:
+def test_fast_batch_reports_errors_in_the_order_of_an_atomic_batch() -> None:
     """A single publish would get 10071 for the expected sequence."""
     trace = TraceBuilder()
     trace.create(allow_batched=True)
@@ -90,9 +90,7 @@ def test_a_fast_batch_message_with_two_faults_gets_the_error_of_an_atomic_batch(
         ({"Nats-TTL": "0"}, 10165),
     ],
 )
-def test_a_duplicate_in_a_fast_batch_hides_only_the_faults_that_are_checked_later(
-    header: dict[str, str], code: int | None
-) -> None:
+def test_fast_batch_duplicate_hides_only_later_header_errors(header: dict[str, str], code: int | None) -> None:
     """The ID is checked after the TTL, and before the source header and the expected sequences."""
     trace = TraceBuilder()
     trace.create(allow_batched=True, allow_msg_ttl=True)
@@ -103,7 +101,7 @@ def test_a_duplicate_in_a_fast_batch_hides_only_the_faults_that_are_checked_late
 
 
 @pytest.mark.req("STR-FST-007", "STR-TTL-002")
-def test_a_fast_batch_message_with_an_invalid_ttl_is_refused_although_nobody_wants_it() -> None:
+def test_fast_batch_rejects_an_invalid_ttl_even_without_interest() -> None:
     """A single publish would be skipped without an error."""
     trace = TraceBuilder()
     trace.create(allow_batched=True, allow_msg_ttl=True, retention="interest")
@@ -135,7 +133,7 @@ def test_a_batch_may_write_to_a_full_subject_only_with_a_rollup(rollup: dict[str
 
 @pytest.mark.req("CON-CFG-024")
 @pytest.mark.parametrize("has_sibling", [False, True])
-def test_an_interest_stream_keeps_the_messages_of_a_consumer_that_a_restart_loses(*, has_sibling: bool) -> None:
+def test_interest_stream_keeps_messages_of_consumer_lost_in_restart(*, has_sibling: bool) -> None:
     """The consumer gets them if the application creates it again, also after the log has been replayed once more."""
     trace = TraceBuilder()
     trace.create(storage="file", retention="interest")
@@ -189,7 +187,7 @@ def test_a_restore_validates_its_configuration_before_it_checks_the_name(max_age
 
 
 @pytest.mark.req("STR-SCH-005")
-def test_a_scheduled_message_keeps_the_spaces_in_the_headers_of_its_schedule() -> None:
+def test_scheduled_message_keeps_whitespace_in_copied_headers() -> None:
     """The other header lines are copied byte for byte, so each space counts towards the stream's size."""
 
     def stored_bytes(value: str) -> Json:

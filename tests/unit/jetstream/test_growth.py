@@ -114,7 +114,9 @@ def _assert_no_growth(few: dict[str, int], many: dict[str, int]) -> None:
     ],
     ids=["defaults", "account limits", "tiers and a server limit", "a limit on the other storage type"],
 )
-def test_more_streams_add_no_work(security: SecurityConfig, bounds: JetStreamBounds) -> None:
+def test_request_cost_is_independent_of_the_number_of_streams(
+    security: SecurityConfig, bounds: JetStreamBounds
+) -> None:
     """Every request about one stream does the same work, however many other streams the account has."""
     server = VirtualServer(BrokerOptions(security=security, bounds=bounds, incremental=True))
     ask = _client(server)
@@ -125,7 +127,7 @@ def test_more_streams_add_no_work(security: SecurityConfig, bounds: JetStreamBou
     server.broker.check_invariants()
 
 
-def test_more_accounts_add_no_work() -> None:
+def test_request_cost_is_independent_of_the_number_of_accounts() -> None:
     """Requests do the same work, however many other accounts have a stream."""
     counts = []
     for accounts in (1, _MANY + 1):
@@ -137,7 +139,7 @@ def test_more_accounts_add_no_work() -> None:
 
 
 @pytest.mark.parametrize("retention", ["limits", "workqueue"])
-def test_more_consumers_add_no_work(retention: str) -> None:
+def test_request_cost_is_independent_of_the_number_of_consumers(retention: str) -> None:
     """Every request about one consumer does the same work, however many other consumers the stream has."""
     ask = _client(VirtualServer(BrokerOptions(security=_security(JetStreamLimits()))))
     ask("$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["S.>"], "retention": retention})
@@ -148,7 +150,7 @@ def test_more_consumers_add_no_work(retention: str) -> None:
 
 
 @pytest.mark.long
-def test_a_restart_is_linear(tmp_path: Path) -> None:
+def test_restart_cost_is_linear_in_the_number_of_streams(tmp_path: Path) -> None:
     """On real files, each further stream adds the same work to a restart."""
     options = BrokerOptions(security=_security(_LIMITS), bounds=_MACHINE)
     disk, counts = FileDisk(tmp_path), []
@@ -164,7 +166,7 @@ def test_a_restart_is_linear(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_more_streams_add_no_work_in_a_cluster() -> None:
+def test_cluster_request_cost_is_independent_of_the_number_of_streams() -> None:
     """No line runs once more for each other replicated stream while the three servers handle a request.
 
     The totals cannot be compared, because a random leader may add a hop between servers.

@@ -1,4 +1,4 @@
-"""Where no size is configured JetStream stores what the machine has for it, and the disk is never full."""
+"""Without a configured size, JetStream is limited to the machine's capacity, so it never fills the disk."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ MESSAGE: Final = bytes(10 * KIB)
 
 
 def connect(own_storage: int) -> VirtualClient:
-    """Return a client of a server whose disk has so many bytes for it, and whose memory four times as many."""
+    """Return a client of a server that has ``own_storage`` bytes of disk and four times as much memory."""
     bounds = JetStreamBounds(own_memory=4 * own_storage, own_storage=own_storage)
     client = VirtualServer(BrokerOptions(bounds=bounds)).connect()
     client.send(wire.connect(b'{"verbose":false,"pedantic":false}') + wire.sub(b"answer", b"1"))
@@ -37,7 +37,7 @@ def ask(client: VirtualClient, subject: str, body: object = None) -> dict[str, o
 
 
 def stored(client: VirtualClient, subject: str) -> int:
-    """Publish until something is refused; return how many messages were stored."""
+    """Publish until a message is rejected, and return how many messages were stored."""
     count = 0
     while "error" not in (answer := ask(client, subject, MESSAGE)):
         count += 1
@@ -46,8 +46,8 @@ def stored(client: VirtualClient, subject: str) -> int:
 
 
 @pytest.mark.req("CFG-JS-007", "CFG-CLI-006", "ERR-10023")
-def test_a_disk_is_not_filled() -> None:
-    """A stream on disk takes what there is for it; one in memory has more, and a purge makes room again."""
+def test_publishes_are_rejected_at_the_machines_capacity() -> None:
+    """A file stream and a memory stream each fill their own capacity, and a purge frees space again."""
     client = connect(1000 * KIB)
     assert stored(client, "f") == 100
     assert stored(client, "m") == 400
@@ -59,7 +59,7 @@ def test_a_disk_is_not_filled() -> None:
 @pytest.mark.req("STR-RST-002", "ERR-10047")
 @pytest.mark.parametrize(("left", "fits"), [(500, True), (100, False)])
 def test_a_backup_that_does_not_fit_is_refused(left: int, fits: bool) -> None:  # noqa: FBT001 - a parameter
-    """What is more than the machine has for us is not restored, and told in the end."""
+    """A backup that exceeds the available storage is not restored, and the last response reports the error."""
     client = connect(11 * KIB)
     ask(client, "f", bytes(11 * KIB - left))
     target = ask(client, "$JS.API.STREAM.RESTORE.R", {"config": {"subjects": ["r"]}, "state": {}})["deliver_subject"]
@@ -69,14 +69,14 @@ def test_a_backup_that_does_not_fit_is_refused(left: int, fits: bool) -> None:  
 
 
 @pytest.mark.req("CFG-TOP-002", "STR-PUB-007", "PRO-LIV-005")
-def test_messages_of_any_size() -> None:
-    """Without a limit every size is taken; a stream on disk refuses a record of more than 32 MiB, and goes on."""
+def test_unlimited_max_payload_still_caps_file_records_at_32_mib() -> None:
+    """Without a payload limit, only a file stream rejects a record above 32 MiB, and it keeps working."""
     client = VirtualServer(BrokerOptions(max_payload=-1)).connect()
     assert b'"max_payload":-1' in client.receive()
     client.send(wire.connect(b'{"verbose":false,"pedantic":false}') + wire.sub(b"answer", b"1"))
     for name, storage in (("F", "file"), ("M", "memory")):
         ask(client, f"$JS.API.STREAM.CREATE.{name}", {"name": name, "subjects": [name.lower()], "storage": storage})
-    largest = (32 << 20) - 31  # beside the subject, and what belongs to each record
+    largest = (32 << 20) - 31  # The subject and the record's overhead take 31 bytes.
     refused = {"code": 503, "err_code": 10077, "description": "message too large"}
     assert ask(client, "f", bytes(largest + 1)) == {"stream": "F", "seq": 0, "error": refused}
     assert [ask(client, "f", bytes(size))["seq"] for size in (largest, 0)] == [1, 2]

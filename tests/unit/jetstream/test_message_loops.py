@@ -43,7 +43,7 @@ def create_forwarder(client: VirtualClient, name: str, subject: str, target: str
 @pytest.mark.req("PRO-DLV-010")
 @pytest.mark.parametrize("incremental", [False, True])
 @pytest.mark.parametrize("name", LOOPS)
-def test_if_a_message_circulates_then_clients_are_served_between_its_passes(name: str, *, incremental: bool) -> None:
+def test_message_loop_does_not_starve_clients(name: str, *, incremental: bool) -> None:
     """A turn does a bounded part of a loop, a client's turn does none of it, and deleting the stream ends it."""
     server = VirtualServer(BrokerOptions(incremental=incremental))
     client = connect(server)
@@ -64,7 +64,7 @@ def test_if_a_message_circulates_then_clients_are_served_between_its_passes(name
 
 
 @pytest.mark.req("PRO-DLV-010")
-def test_if_imports_double_a_republished_message_then_clients_are_served() -> None:
+def test_message_loop_that_doubles_across_accounts_is_throttled() -> None:
     """A loop that doubles its messages on every pass through three accounts still does bounded work in a turn."""
 
     def account(name: str, exported: str, *imports: StreamImport) -> AccountConfig:
@@ -89,9 +89,7 @@ def test_if_imports_double_a_republished_message_then_clients_are_served() -> No
 
 @pytest.mark.req("PRO-DLV-010", "STR-RPB-001")
 @pytest.mark.parametrize(("streams", "is_delayed"), [(SHORT_CHAIN + 1, False), (SHORT_CHAIN + 3, True)])
-def test_if_a_chain_of_streams_is_delayed_then_it_keeps_every_message_in_order(
-    streams: int, *, is_delayed: bool
-) -> None:
+def test_long_republish_chain_is_delayed_but_keeps_message_order(streams: int, *, is_delayed: bool) -> None:
     """Only a long chain is delayed, and later messages do not overtake the delayed ones."""
     server = VirtualServer()
     client = connect(server)
@@ -109,7 +107,7 @@ def test_if_a_chain_of_streams_is_delayed_then_it_keeps_every_message_in_order(
 
 
 @pytest.mark.req("PRO-DLV-010")
-def test_if_the_queue_is_full_then_further_messages_are_dropped() -> None:
+def test_full_backlog_drops_further_messages() -> None:
     """The messages that wait for a later turn use at most 128 MiB."""
     drops: list[None] = []
     backlog = Backlog(Timers(), lambda: None, lambda: drops.append(None), incremental=True)

@@ -1,4 +1,4 @@
-"""The metadata log of a lone server holds what there is, and not all that ever was."""
+"""The metadata log of a standalone server is compacted, so it holds the current state and not the whole history."""
 
 from __future__ import annotations
 
@@ -22,18 +22,18 @@ from tests.support.virtual_api import ask, connect
 KIB: Final = 1 << 10
 MIB: Final = 1 << 20
 LARGE: Final = {"note": "x" * 20_000}
-"""Metadata that make a stream's configuration long."""
+"""Metadata that makes a stream's configuration large."""
 
 
 def done(client: VirtualClient, endpoint: str, body: object = None) -> dict[str, object]:
-    """Ask for what must not be refused."""
+    """Send a request that must succeed."""
     answer = ask(client, endpoint, body)
     assert "error" not in answer, answer
     return answer
 
 
 def come_and_go(client: VirtualClient, times: int) -> None:
-    """Create a stream and delete it, again and again."""
+    """Create and delete a stream repeatedly."""
     for _ in range(times):
         done(client, "STREAM.CREATE.T", {"name": "T", "subjects": ["t"], "metadata": LARGE})
         done(client, "STREAM.DELETE.T")
@@ -46,8 +46,8 @@ def size(disk: MemoryDisk) -> int:
 @pytest.mark.req("STR-SEQ-004")
 @pytest.mark.parametrize("keys", [NoKeys(), ConfiguredKeys(CHACHA, "k")])
 @pytest.mark.long
-def test_streams_that_come_and_go_leave_nothing(keys: Keyring) -> None:
-    """However many there were, the log stays short; those that are there survive every restart, as they are."""
+def test_log_stays_small_when_streams_are_created_and_deleted(keys: Keyring) -> None:
+    """The log stays small after many deletions, and the remaining streams survive every restart unchanged."""
     disk = MemoryDisk()
     server = VirtualServer(disk=disk, keys=keys)
     client = connect(server)
@@ -68,7 +68,7 @@ def test_streams_that_come_and_go_leave_nothing(keys: Keyring) -> None:
 
 
 def grown(disk: Disk) -> None:
-    """Write a log that is longer than any that we would leave."""
+    """Write a log that is larger than the compaction threshold."""
     log, _ = DurableLog.open(disk, "meta.d/log", MetadataCodec())
     config = encode_config(StreamConfig(name="T", subjects=["t"], metadata=LARGE))
     for number in range(60):
@@ -76,8 +76,8 @@ def grown(disk: Disk) -> None:
         log.propose(RemoveStream("$G", "T"))
 
 
-def test_a_log_that_was_long_is_short_after_a_start() -> None:
-    """A store whose log an earlier version let grow is put in order at once."""
+def test_oversized_log_is_compacted_at_startup() -> None:
+    """A log that an earlier version did not compact is compacted immediately."""
     disk = MemoryDisk()
     grown(disk)
     assert size(disk) > MIB
@@ -87,14 +87,14 @@ def test_a_log_that_was_long_is_short_after_a_start() -> None:
 
 @final
 class CrampedDisk(FailingDisk):
-    """A disk that has room for a little more, and not for another whole file."""
+    """A disk that has room for a few appends, but not for a whole new file."""
 
     def replace(self, name: str, data: bytes) -> None:
         raise DiskError("write: no space left on device")
 
 
-def test_a_log_that_cannot_be_shortened_serves_on() -> None:
-    """Where the disk has no room for a new file the old one goes on, and the operator is told."""
+def test_failed_compaction_logs_a_warning_and_keeps_serving() -> None:
+    """If the disk has no room for a new file, the server keeps using the old one and logs a warning."""
     disk = MemoryDisk()
     grown(disk)
     server = VirtualServer(disk=CrampedDisk(disk))

@@ -1,4 +1,4 @@
-"""A consumer that is paused goes on by itself, in virtual time."""
+"""A paused consumer resumes automatically, in virtual time."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from refjs.wire import client as wire
 
 
 @pytest.mark.req("CON-PAU-002", "CON-PAU-003", "EVT-ADV-004")
-def test_a_pause_ends_at_its_time_and_is_said_to_end() -> None:
-    """A request that waits gets its message the moment the pause is over, and two advisories tell of the pause."""
+def test_pause_ends_at_its_deadline_with_an_advisory() -> None:
+    """A waiting request gets its message when the pause ends. Advisories announce the start and the end."""
     server = VirtualServer()
     client = server.connect()
     client.send(wire.connect(b'{"verbose":false,"pedantic":false,"headers":true}'))
@@ -40,8 +40,8 @@ def test_a_pause_ends_at_its_time_and_is_said_to_end() -> None:
 
 
 @pytest.mark.req("CON-PAU-003", "EVT-ADV-004")
-def test_each_change_of_a_pause_is_said() -> None:
-    """A pause that is over already is said to be changed, and not that it is what it was."""
+def test_advisory_is_published_only_when_pause_until_changes() -> None:
+    """A changed deadline causes an advisory even if it is in the past. An unchanged deadline causes none."""
     server = VirtualServer()
     client = server.connect()
     client.send(wire.connect(b'{"verbose":false,"pedantic":false,"headers":true}'))
@@ -59,8 +59,8 @@ def test_each_change_of_a_pause_is_said() -> None:
 
 
 @pytest.mark.req("CON-CFG-026", "CON-CFG-027")
-def test_the_zero_time_is_kept_and_pauses_nothing() -> None:
-    """A consumer that is created with the zero time shows it until it is paused, and asks for no API level by it."""
+def test_zero_pause_until_is_kept_and_does_not_pause() -> None:
+    """A consumer created with the zero time shows it until a pause request, and requires no API level for it."""
     server = VirtualServer()
     client = server.connect()
     client.send(wire.connect(b'{"verbose":false,"pedantic":false,"headers":true}') + wire.sub(b"in", b"1"))

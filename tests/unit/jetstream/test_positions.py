@@ -1,4 +1,4 @@
-"""How far an origin was copied, after a backup was restored."""
+"""The position of a mirror or source in its origin after a restore."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ SOURCES = [
 
 
 def copied(key: str, previous: int, seq: int) -> Copied:
-    """Return the entry of a message of an origin, by way of its bytes."""
+    """Return the log entry for a message of an origin, after encoding and decoding it."""
     body = as_sourced(key, seq, b"a.b", b"id", 0, b"x") if key else (0, b"x")
     codec = GroupCodec()
     entry = codec.decode(codec.encode(Copied(key, previous, seq, b"id" if key else b"", Publish(b"a.b", *body, seq))))
@@ -29,8 +29,8 @@ def copied(key: str, previous: int, seq: int) -> Copied:
 
 @pytest.mark.req("STR-SRC-007", "STR-RST-003")
 @pytest.mark.parametrize("config", [StreamConfig("M", mirror=StreamSource("O")), StreamConfig("S", sources=SOURCES)])
-def test_a_restored_stream_goes_on_copying_where_it_was(config: StreamConfig) -> None:
-    """What is in the backup is not copied again, and what follows is."""
+def test_restored_mirror_or_source_resumes_from_its_position(config: StreamConfig) -> None:
+    """Messages in the backup are not copied again, and later messages are copied."""
     replica, restored = Replica(config, 0, DEFAULT), Replica(config, 0, DEFAULT)
     keys = [MIRROR] if config.mirror else [source_key(source) for source in SOURCES]
     for key in keys:

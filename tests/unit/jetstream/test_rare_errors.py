@@ -1,4 +1,4 @@
-"""Errors that only a configuration makes possible: no tier for a stream, more fast batches than a server takes."""
+"""Errors that need a special configuration, such as a missing tier or a limit on the number of fast batches."""
 
 from __future__ import annotations
 
@@ -24,15 +24,15 @@ def _connect(options: BrokerOptions) -> VirtualClient:
 
 
 def _codes(client: VirtualClient) -> list[int]:
-    """Return the codes of the errors that came since the last call."""
+    """Return the error codes received since the last call."""
     events = ClientParser().feed(client.receive())
     answers = [json.loads(event.payload) for event in events if isinstance(event, MsgReceived)]
     return [answer["error"]["err_code"] for answer in answers if "error" in answer]
 
 
 @pytest.mark.req("ERR-10120", "STR-API-021")
-def test_a_stream_needs_a_tier() -> None:
-    """An account with limits for three replicas alone creates no stream with one, and its general limits are 0."""
+def test_stream_without_a_matching_tier_is_rejected() -> None:
+    """An account with only an R3 tier cannot create an R1 stream, and its general limits are 0."""
     user = UserConfig(name="a", password="p")
     account = AccountConfig(
         "A", users=(user,), jetstream=JetStreamLimits(), jetstream_tiers=(("R3", JetStreamLimits()),)
@@ -48,8 +48,8 @@ def test_a_stream_needs_a_tier() -> None:
 
 
 @pytest.mark.req("ERR-10211", "CFG-JS-009", "STR-FST-003")
-def test_fast_batches_are_bounded() -> None:
-    """One fast batch more than may be under way is refused; the end of another makes room."""
+def test_fast_batch_over_the_inflight_limit_is_rejected() -> None:
+    """A fast batch beyond the limit is rejected, and is accepted after another batch has ended."""
     client = _connect(BrokerOptions(bounds=JetStreamBounds(batches=BatchLimits(per_stream=2))))
     stream = b'{"name":"S","subjects":["s"],"allow_batched":true,"storage":"memory"}'
     client.send(wire.pub(b"$JS.API.STREAM.CREATE.S", stream))
@@ -63,7 +63,7 @@ def test_fast_batches_are_bounded() -> None:
 
 
 def _answer(client: VirtualClient) -> dict[str, object]:
-    """Return the last answer that came since the last call."""
+    """Return the last response received since the last call."""
     events = [event for event in ClientParser().feed(client.receive()) if isinstance(event, MsgReceived)]
     shown: dict[str, object] = json.loads(events[-1].payload)
     return shown
@@ -77,8 +77,8 @@ def _plain(server: VirtualServer) -> VirtualClient:
 
 
 @pytest.mark.req("ERR-10172", "STR-CTR-002")
-def test_what_is_no_sum_breaks_a_counter() -> None:
-    """Only a backup of other messages brings them into a stream that counts, and then nothing is added to them."""
+def test_incrementing_a_non_counter_message_reports_a_broken_counter() -> None:
+    """Only a restore can put ordinary messages into a counter stream, and they cannot be incremented."""
     client = _plain(VirtualServer())
     config = {"name": "S", "subjects": ["a.>"], "allow_msg_counter": True}
     client.send(wire.pub(b"$JS.API.STREAM.RESTORE.S", json.dumps({"config": config, "state": {}}).encode(), b"inbox.a"))
@@ -90,8 +90,8 @@ def test_what_is_no_sum_breaks_a_counter() -> None:
 
 
 @pytest.mark.req("ERR-10064", "STR-SNAP-003")
-def test_older_releases_back_up_no_memory() -> None:
-    """Before 2.15 a stream in memory has no backup."""
+def test_memory_stream_backup_fails_before_2_15() -> None:
+    """Releases before 2.15 cannot back up a memory stream."""
     for release, refused in (("2.14.0", True), ("2.15.1", False)):
         client = _plain(VirtualServer(BrokerOptions(profile=profile(release))))
         client.send(wire.pub(b"$JS.API.STREAM.CREATE.S", b'{"name":"S","storage":"memory"}'))
@@ -101,8 +101,8 @@ def test_older_releases_back_up_no_memory() -> None:
 
 
 @pytest.mark.req("ERR-GEN-007")
-def test_a_request_needs_no_reply_subject() -> None:
-    """What is asked for without a reply subject is done, and the audit alone tells the answer."""
+def test_api_request_without_a_reply_subject_is_executed() -> None:
+    """A request without a reply subject takes effect, and only the audit advisory contains the response."""
     client = _plain(VirtualServer())
     client.send(wire.sub(b"$JS.EVENT.ADVISORY.API", b"2") + wire.pub(b"$JS.API.STREAM.CREATE.S", b'{"name":"S"}'))
     reported = _answer(client)

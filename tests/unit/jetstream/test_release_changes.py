@@ -30,7 +30,7 @@ def _put(client: VirtualClient, name: str, field: str, **config: object) -> obje
 
 @pytest.mark.req("CON-CFG-030")
 @pytest.mark.parametrize(("release", "kept"), [("2.15.3", SECOND), ("2.15.4", 5 * SECOND)])
-def test_the_heartbeat_of_flow_control_acks(release: str, kept: int) -> None:
+def test_flow_control_ack_policy_keeps_its_heartbeat_since_2_15_4(release: str, kept: int) -> None:
     """Only since 2.15.4 does a consumer with the ack policy flow_control keep the heartbeat that it requests."""
     _, client = _serve(release)
     config = {"ack_policy": "flow_control", "deliver_subject": "d", "idle_heartbeat": 5 * SECOND}
@@ -56,7 +56,7 @@ def test_flow_control_acks_do_not_wait_for_a_slow_heartbeat() -> None:
 
 @pytest.mark.req("CON-CFG-022")
 @pytest.mark.parametrize(("release", "after_update"), [("2.15.3", 5 * SECOND), ("2.15.4", None)])
-def test_the_default_inactive_threshold(release: str, after_update: int | None) -> None:
+def test_durable_update_drops_default_inactive_threshold_since_2_15_4(release: str, after_update: int | None) -> None:
     """A negative threshold gets the default, and since 2.15.4 an update with a durable name removes the default."""
     _, client = _serve(release)
     assert _put(client, "C", "inactive_threshold", inactive_threshold=-1) == 5 * SECOND
@@ -65,7 +65,7 @@ def test_the_default_inactive_threshold(release: str, after_update: int | None) 
 
 @pytest.mark.req("STR-RET-002")
 @pytest.mark.parametrize(("release", "outcome"), [("2.15.3", None), ("2.15.4", 10099)])
-def test_removing_the_filter_of_a_work_queue_consumer(release: str, outcome: int | None) -> None:
+def test_removing_a_work_queue_filter_is_rejected_since_2_15_4(release: str, outcome: int | None) -> None:
     """Since 2.15.4, an update cannot remove a filter while the work queue has another consumer."""
     _, client = _serve(release, retention="workqueue")
     for name in "AB":
@@ -75,7 +75,7 @@ def test_removing_the_filter_of_a_work_queue_consumer(release: str, outcome: int
 
 @pytest.mark.req("CON-ACK-013")
 @pytest.mark.parametrize(("release", "pending"), [("2.15.3", 1), ("2.15.4", 0)])
-def test_the_last_delivery_times_out_without_a_request(release: str, pending: int) -> None:
+def test_last_delivery_times_out_without_a_pull_since_2_15_4(release: str, pending: int) -> None:
     """Since 2.15.4, a message leaves the pending set when its last ack wait ends."""
     server, client = _serve(release)
     _put(client, "C", "name", durable_name="C", ack_policy="explicit", ack_wait=SECOND, max_deliver=2)
@@ -86,7 +86,7 @@ def test_the_last_delivery_times_out_without_a_request(release: str, pending: in
 
 
 @pytest.mark.req("CON-ACK-013")
-def test_a_replicated_consumer_publishes_one_advisory_for_the_last_timeout() -> None:
+def test_replicated_consumer_publishes_one_max_deliver_advisory() -> None:
     """The leader gives up on the message once, whether or not a pull request is still waiting."""
     net = cluster()
     client = net.connect("n1")
@@ -107,7 +107,7 @@ def test_a_replicated_consumer_publishes_one_advisory_for_the_last_timeout() -> 
     ("destination", "copies"),
     [("$JS.FC.x", 0), ("$JS.ACK.x", 0), ("$JS.hub.API.x", 0), ("_R_.x", 0), ("$GR.x", 0), ("$JS.other", 1)],
 )
-def test_nothing_is_republished_to_the_subjects_of_the_server(destination: str, copies: int) -> None:
+def test_nothing_is_republished_to_reserved_subjects(destination: str, copies: int) -> None:
     """A message is stored, but it is not republished to a subject on which the server takes requests."""
     _, client = _serve("2.15.4", republish={"src": "s.a", "dest": destination})
     client.send(wire.sub(destination.encode(), b"9") + wire.pub(b"s.a", b"x"))
@@ -145,7 +145,7 @@ def test_republishing_everything_follows_the_subject_transform() -> None:
 
 
 @pytest.mark.req("CON-RST-001")
-def test_a_reset_last_per_subject_consumer_selects_the_latest_values_again() -> None:
+def test_reset_of_last_per_subject_selects_the_latest_values_again() -> None:
     """After a reset, the superseded sequences 4 and 5 are skipped, and all later messages are delivered."""
     _, client = _serve("2.15.4")
     client.send(b"".join(wire.pub(b"s." + token, b"") for token in b"a a b b c c".split()))

@@ -33,7 +33,7 @@ def _publish(client: VirtualClient, subject: bytes, request: dict[str, object]) 
 
 @pytest.mark.req("CON-DLV-008", "CON-CFG-012")
 def test_original_replay_reproduces_the_recorded_gaps_to_the_nanosecond() -> None:
-    """A push consumer at original speed gets each message exactly as long after the one before as it was stored."""
+    """A push consumer with original replay gets its messages with exactly the gaps at which they were stored."""
     server = VirtualServer()
     client = _recorded(server)
     client.send(wire.sub(b"deliver", b"1"))
@@ -53,7 +53,7 @@ def test_original_replay_reproduces_the_recorded_gaps_to_the_nanosecond() -> Non
 
 
 @pytest.mark.req("CON-DLV-008")
-def test_a_day_is_replayed_in_seconds() -> None:
+def test_day_of_messages_replays_with_few_wakeups() -> None:
     """A consumer gets 24 hours of messages at their original speed, and wakes the server only for them."""
     server = VirtualServer()
     client = server.connect()
@@ -82,8 +82,8 @@ def test_a_day_is_replayed_in_seconds() -> None:
 
 
 @pytest.mark.req("CON-DLV-008")
-def test_a_message_that_vanished_while_it_was_held_back_keeps_nobody_awake() -> None:
-    """After the time at which it would have gone the server sleeps."""
+def test_purge_during_a_replay_gap_does_not_cause_a_busy_loop() -> None:
+    """The server has no overdue timer after the time at which the purged message was due."""
     server = VirtualServer()
     client = _recorded(server)
     client.send(wire.sub(b"deliver", b"1"))
@@ -98,7 +98,7 @@ def test_a_message_that_vanished_while_it_was_held_back_keeps_nobody_awake() -> 
 
 
 @pytest.mark.req("CON-DLV-008")
-def test_what_is_stored_during_an_original_replay_follows_at_once() -> None:
+def test_message_stored_during_original_replay_is_not_delayed() -> None:
     """Messages stored after the consumer began do not wait for gaps."""
     server = VirtualServer()
     client = _recorded(server)

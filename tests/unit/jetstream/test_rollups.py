@@ -1,4 +1,4 @@
-"""What consumers are told when a message takes the place of others."""
+"""The effect of a rollup on consumers."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from tests.support.virtual_api import ask, connect, received
 @pytest.mark.req("CON-PRG-004", "STR-ROL-005", "STR-BAT-012")
 @pytest.mark.parametrize("batch", [False, True], ids=["alone", "batch"])
 @pytest.mark.parametrize(("subject", "scope"), [(b"r.a", b"sub"), (b"r.a", b"all"), (b"r.unwanted", b"all")])
-def test_a_rollup_ends_deliveries_in_silence(subject: bytes, scope: bytes, *, batch: bool) -> None:
-    """What was pending and is replaced is settled, and no advisory says that it was deleted."""
+def test_rollup_clears_pending_acks_without_an_advisory(subject: bytes, scope: bytes, *, batch: bool) -> None:
+    """A pending message that a rollup replaces is no longer pending, and no advisory reports its deletion."""
     client = connect(VirtualServer())
     stream = {"name": "R", "subjects": ["r.>"], "storage": "memory", "retention": "interest"}
     ask(client, "STREAM.CREATE.R", {**stream, "allow_rollup_hdrs": True, "allow_atomic": True})

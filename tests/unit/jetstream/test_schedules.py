@@ -1,4 +1,4 @@
-"""Message schedules in virtual time: when they fire, what was missed, and what a restart does not change."""
+"""Message schedules in virtual time: firing times, missed firings and restarts."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ START: Final = EPOCH // SECOND * SECOND
 
 @final
 class Springtime:
-    """Knows one zone besides UTC, whose clocks go from 1 to 2 o'clock at 2024-03-31T01:00:00Z, and back in October."""
+    """Provides UTC and one zone whose clocks go from 1:00 to 2:00 at 2024-03-31T01:00:00Z, and back in October."""
 
     def offset(self, zone: str, now: Nanos) -> int | None:
         if zone == "":
@@ -53,7 +53,7 @@ def _schedule(client: VirtualClient, pattern: str, zone: str = "", subject: byte
 
 
 def _fired(client: VirtualClient) -> list[tuple[str, str]]:
-    """Return when messages were stored on the target so far, and when they said that the next one comes."""
+    """Return the timestamp and the announced next firing time of each message on the target subject."""
     found: list[tuple[str, str]] = []
     seq = 1
     while True:
@@ -73,8 +73,8 @@ def _at(seconds: float) -> str:
 
 
 @pytest.mark.req("STR-SCH-006", "STR-LIM-002")
-def test_a_schedule_for_which_there_is_no_room_never_fires() -> None:
-    """One that is larger than its stream is stored and goes at once; the server goes on without it."""
+def test_schedule_evicted_by_max_bytes_never_fires() -> None:
+    """A schedule that exceeds the stream's size is stored and removed immediately, and the server keeps running."""
     server = VirtualServer(now=START)
     client = _client(server)
     client.send(
@@ -89,8 +89,8 @@ def test_a_schedule_for_which_there_is_no_room_never_fires() -> None:
 
 
 @pytest.mark.req("STR-SCH-005", "STR-SCH-006")
-def test_a_single_shot_fires_at_its_time_and_is_gone() -> None:
-    """What is due in the future comes then; what is due already comes 250 ms after it was asked for."""
+def test_one_time_schedule_fires_on_time_and_is_removed() -> None:
+    """A future schedule fires at its time. An overdue schedule fires 250 ms after it is published."""
     server = VirtualServer(now=START)
     client = _client(server)
     _schedule(client, f"@at {_at(100)}")
@@ -106,8 +106,8 @@ def test_a_single_shot_fires_at_its_time_and_is_gone() -> None:
 
 
 @pytest.mark.req("STR-SCH-005", "STR-SCH-007")
-def test_what_was_missed_comes_once() -> None:
-    """A server that was away lets each schedule fire once, and goes on from then; a fired one is not fired again."""
+def test_missed_schedule_fires_once_after_a_restart() -> None:
+    """After downtime, each schedule fires once and continues from that time. A restart repeats no firing."""
     server = VirtualServer(now=START, disk=MemoryDisk())
     client = _client(server)
     _schedule(client, "@every 10s")
@@ -117,7 +117,7 @@ def test_what_was_missed_comes_once() -> None:
     client = _client(server)
     server.advance(4 * SECOND)
     assert len(_fired(client)) == 2
-    server.now += 37 * SECOND  # nothing runs
+    server.now += 37 * SECOND  # The server is down.
     server.restart()
     client = _client(server)
     server.advance(9 * SECOND)
@@ -125,8 +125,8 @@ def test_what_was_missed_comes_once() -> None:
 
 
 @pytest.mark.req("STR-SCH-001", "STR-SCH-005")
-def test_clocks_of_a_zone_are_followed_over_their_change() -> None:
-    """At half past one in the night when clocks leave that hour out nothing fires; in autumn it comes twice."""
+def test_cron_schedule_follows_daylight_saving_changes() -> None:
+    """A schedule for 1:30 does not fire in the night that skips that hour, and fires twice in autumn."""
     server = VirtualServer(now=parse_time("2024-03-30T00:00:00Z"), outside=ExternalServices(zones=Springtime()))
     client = _client(server)
     _schedule(client, "0 30 1 * * *", "Here")
@@ -145,8 +145,8 @@ def test_clocks_of_a_zone_are_followed_over_their_change() -> None:
 
 
 @pytest.mark.req("STR-SCH-002")
-def test_a_zone_that_nobody_knows_is_refused() -> None:
-    """The leader knows the zones of the world; what it does not know is refused as nats-server does it."""
+def test_unknown_time_zone_is_rejected() -> None:
+    """The leader looks up the time zone, and rejects an unknown one as nats-server does."""
     client = _client(VirtualServer(now=START, outside=ExternalServices(zones=Springtime())))
     assert b'"err_code":10223' in _schedule(client, "@daily", "There")
     assert b'"err_code":10223' in _schedule(client, "nonsense", "There")
@@ -167,8 +167,8 @@ def test_a_zone_that_nobody_knows_is_refused() -> None:
     ],
 )
 @pytest.mark.req("STR-SCH-001")
-def test_patterns(pattern: str, expected: str) -> None:
-    """A pattern finds its next time, however far it is."""
+def test_cron_pattern_yields_its_next_time(pattern: str, expected: str) -> None:
+    """The next time of a pattern is found even if it is far in the future."""
     cron = parse_cron(pattern)
     assert cron is not None
     found = cron.next_after(parse_time("2024-02-08T12:00:00Z"), utc)
@@ -177,8 +177,8 @@ def test_patterns(pattern: str, expected: str) -> None:
 
 
 @pytest.mark.req("STR-SCH-001")
-def test_a_day_that_never_comes_is_not_waited_for() -> None:
-    """Where nothing matches within five years there is no next time."""
+def test_impossible_cron_date_has_no_next_time() -> None:
+    """A pattern without a match within five years has no next time."""
     cron = parse_cron("0 0 0 30 2 *")
     assert cron is not None
     assert cron.next_after(START, utc) is None
@@ -195,7 +195,7 @@ def test_a_day_that_never_comes_is_not_waited_for() -> None:
     ],
 )
 def test_a_message_on_its_subject_ends_a_schedule(pairs: list[tuple[bytes, bytes]], *, is_over: bool) -> None:
-    """A schedule ends by what is stored on its subject, through a restart too, but for what schedules store there."""
+    """A message on the schedule's subject ends it, even across a restart, unless a schedule stored that message."""
     server = VirtualServer(now=START)
     client = _client(server)
     assert b'"seq":1' in _schedule(client, f"@at {_at(2)}")
@@ -210,8 +210,8 @@ def test_a_message_on_its_subject_ends_a_schedule(pairs: list[tuple[bytes, bytes
 
 @pytest.mark.req("STR-SCH-008")
 @pytest.mark.parametrize("scheduler", [b"bad subject with spaces", b"s\t1", b"s.*", b"s..1"])
-def test_only_a_schedule_can_be_ended(scheduler: bytes) -> None:
-    """A header that names no subject is refused, though a header may say anything."""
+def test_scheduler_header_with_an_invalid_subject_is_rejected(scheduler: bytes) -> None:
+    """``Nats-Scheduler`` must be a valid subject, although a header can hold any text."""
     client = _client(VirtualServer(now=START))
     block = headers.build(b"", [(b"Nats-Scheduler", scheduler), (b"Nats-Schedule-Next", b"purge")])
     client.send(wire.hpub(b"s.1", block, b"x", b"answer"))
@@ -219,8 +219,8 @@ def test_only_a_schedule_can_be_ended(scheduler: bytes) -> None:
 
 
 @pytest.mark.req("STR-SCH-005", "STR-SEQ-006")
-def test_what_fires_while_the_clock_is_behind_has_a_time_of_its_own() -> None:
-    """Each message is a nanosecond younger than the one before it, as those are that clients publish then."""
+def test_scheduled_messages_get_increasing_times_if_clock_is_behind() -> None:
+    """Each message is one nanosecond later than the previous one, as it would be for a client's publish."""
     disk = MemoryDisk()
     client = _client(VirtualServer(now=START + 100 * SECOND, disk=disk))
     for subject in (b"s.1", b"s.2"):

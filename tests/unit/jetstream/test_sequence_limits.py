@@ -1,4 +1,4 @@
-"""Sequences and times at the far ends of what their numbers hold."""
+"""Sequences and times at the limits of their integer types."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ INT64: Final = 2**63 - 1
 
 
 @pytest.mark.req("STR-CFG-022")
-def test_no_stream_begins_where_sequences_end() -> None:
-    """A stream may begin so far that there is room for every message to come, and no further."""
+def test_first_seq_above_the_supported_maximum_is_rejected() -> None:
+    """The first sequence must leave room for all future messages."""
     asker = Asker()
     refused = asker.ask("STREAM.CREATE.S", name="S", first_seq=FAR)["error"]
     assert refused["err_code"] == 10052
@@ -32,8 +32,8 @@ def test_no_stream_begins_where_sequences_end() -> None:
 
 
 @pytest.mark.req("STR-PRG-005")
-def test_no_purge_moves_a_stream_to_where_sequences_end() -> None:
-    """A purge up to a sequence too far away is refused, and removes nothing."""
+def test_purge_above_the_maximum_sequence_is_rejected() -> None:
+    """A purge up to an excessively high sequence is rejected and removes nothing."""
     asker = Asker()
     asker.ask("STREAM.CREATE.S", name="S")
     asker.publish("S")
@@ -45,8 +45,8 @@ def test_no_purge_moves_a_stream_to_where_sequences_end() -> None:
 
 
 @pytest.mark.req("STR-MGET-001", "STR-TTL-002", "STR-SCH-006")
-def test_far_times_are_what_they_say() -> None:
-    """No message is younger than the year 9999 or older than 1600, and no message lives for three hundred years."""
+def test_extreme_times_and_ttls_do_not_overflow() -> None:
+    """The years 9999 and 1600 compare correctly with stored messages, and a TTL of about 300 years is rejected."""
     asker = Asker()
     asker.ask("STREAM.CREATE.S", name="S", subjects=["s", "t"], allow_msg_ttl=True, allow_msg_schedules=True)
     asker.publish("s")
@@ -61,8 +61,8 @@ def test_far_times_are_what_they_say() -> None:
 
 
 @pytest.mark.req("CON-PAU-001")
-def test_a_pause_without_end_remains_as_long_as_a_client_can_read() -> None:
-    """What remains of a pause is never more than a signed number of 64 bits holds."""
+def test_pause_remaining_is_capped_at_int64() -> None:
+    """``pause_remaining`` never exceeds a signed 64-bit integer."""
     asker = Asker()
     asker.ask("STREAM.CREATE.S", name="S")
     asker.consume("c")
@@ -85,16 +85,16 @@ def test_a_pause_without_end_remains_as_long_as_a_client_can_read() -> None:
         ({"republish": {"src": "S", "dest": "a b"}}, 10052),
     ],
 )
-def test_no_subject_of_a_configuration_has_a_blank(config: dict[str, object], code: int) -> None:
-    """A blank is no part of a subject, wherever a configuration names one."""
+def test_configured_subject_with_whitespace_is_rejected(config: dict[str, object], code: int) -> None:
+    """Whitespace is invalid in every subject of a stream configuration."""
     asker = Asker()
     asker.ask("STREAM.CREATE.O", name="O")
     assert asker.ask("STREAM.CREATE.S", name="S", **config)["error"]["err_code"] == code
 
 
 @pytest.mark.req("STR-MIR-004")
-def test_a_mirror_does_not_follow_its_origin_to_where_sequences_end() -> None:
-    """A message too far away is not copied, and the mirror says why; the last one that is near enough is."""
+def test_mirror_rejects_a_sequence_above_the_maximum() -> None:
+    """A mirror copies the highest supported sequence, and reports an error for a higher one."""
     origin = Origin()
     (request,) = origin.wait()
     origin.answer(request)
@@ -106,8 +106,8 @@ def test_a_mirror_does_not_follow_its_origin_to_where_sequences_end() -> None:
 
 
 @pytest.mark.req("STR-MIR-004")
-def test_a_delivery_with_numbers_that_nobody_can_store_is_none() -> None:
-    """An origin elsewhere cannot send a sequence or a time of more than 64 bits into a stream."""
+def test_delivery_with_numbers_over_64_bits_is_rejected() -> None:
+    """A remote origin cannot put a sequence or a timestamp of more than 64 bits into a stream."""
     assert read_delivered(b"$JS.ACK.O.C.1.%d.1.%d.0" % (FAR, INT64)) is not None
     assert read_delivered(b"$JS.ACK.O.C.1.%d.1.1.0" % (FAR + 1)) is None
     assert read_delivered(b"$JS.ACK.O.C.1.1.1.%d.0" % (INT64 + 1)) is None
@@ -115,8 +115,8 @@ def test_a_delivery_with_numbers_that_nobody_can_store_is_none() -> None:
 
 @pytest.mark.req("STR-MIR-004", "CON-DLV-002")
 @pytest.mark.parametrize("form", [b"$JS.ACK.%b", b"$JS.ACK._.szMpdrwD.%b", b"$JS.ACK.hub.szMpdrwD.%b.more.tokens"])
-def test_a_delivery_is_read_in_either_form(form: bytes) -> None:
-    """Whether or not an origin names domain and account, its deliveries say the same."""
+def test_v1_and_v2_ack_subjects_parse_to_the_same_values(form: bytes) -> None:
+    """An origin's delivery has the same values with and without the domain and the account."""
     found = read_delivered(form % b"O.C.1.2.3.4.5")
     assert found is not None
     assert (found.seq, found.consumer_seq, found.ts, found.pending) == (2, 3, 4, 5)
@@ -124,8 +124,8 @@ def test_a_delivery_is_read_in_either_form(form: bytes) -> None:
 
 
 @pytest.mark.req("STR-RST-002")
-def test_no_backup_brings_a_stream_to_where_sequences_end() -> None:
-    """A backup whose state or whose messages are too far away is refused as one that is broken."""
+def test_backup_with_a_sequence_above_the_maximum_is_rejected() -> None:
+    """A backup is rejected as corrupt if its state or one of its messages has too high a sequence."""
     near, far = b'{"last_seq":%d}' % LAST_COPIED, b'{"last_seq":%d}' % FAR
     faults = []
     for state, seq in ((near, LAST_COPIED), (far, 1), (near, FAR)):

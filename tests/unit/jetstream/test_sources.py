@@ -1,4 +1,4 @@
-"""What a stream asks of an origin, and what it makes of the answers; the origin is a client that plays one."""
+"""How a mirror or source requests messages from its origin and handles the responses. A client acts as the origin."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ BODY: Final = re.compile(r"\$JS\.[MS]\.\w{8}")
 
 
 class Origin:
-    """A client that answers for the origin O, and keeps the server in which M copies it."""
+    """A client that acts as the origin O, together with the server on which stream M copies it."""
 
     def __init__(self, **config: Any) -> None:  # noqa: ANN401 - fields of a configuration
         self.server = VirtualServer()
@@ -41,7 +41,7 @@ class Origin:
         return self.api(f"STREAM.{action}.M", {"name": "M", **config} if action != "DELETE" else {})
 
     def api(self, endpoint: str, body: dict[str, Any]) -> dict[str, Any]:
-        """Return what the server answers."""
+        """Send an API request and return the response."""
         text = json.dumps(body).encode()
         self.owner.send(b"PUB $JS.API.%b r %d\r\n%b\r\n" % (endpoint.encode(), len(text), text))
         received = ClientParser().feed(self.owner.receive())
@@ -49,13 +49,13 @@ class Origin:
         return answer
 
     def wait(self, milliseconds: int = 0) -> list[MsgReceived]:
-        """Let time pass, and return what is asked on the way."""
+        """Advance the clock, and return the requests that the origin received."""
         self.server.advance(milliseconds * MILLISECOND)
         received = ClientParser().feed(self.client.receive())
         return [message for message in received if isinstance(message, MsgReceived)]
 
     def answer(self, request: MsgReceived, identity: bytes = b"id-1", **more: Any) -> None:  # noqa: ANN401
-        """Answer a request for a consumer: it was made, or there is an error."""
+        """Respond to a consumer create request with success or an error."""
         found = re.search(rb'"deliver_subject":"([^"]+)"', request.payload)
         self.deliver = found[1] if found else self.deliver
         body = json.dumps({"name": "C-1", "num_pending": 3, "delivered": {"consumer_seq": 0}, **more}).encode()
@@ -68,7 +68,7 @@ class Origin:
     def deliver_message(self, seq: int, consumer_seq: int, subject: bytes = b"o.a") -> None:
         """Send a message of the origin."""
         reply = b"$JS.ACK.O.C-1.1.%d.%d.%d.0" % (seq, consumer_seq, 1_000 + seq % 1_000)
-        engine = self.server.broker.engine  # no client may publish with such a reply
+        engine = self.server.broker.engine  # A client may not publish with this reply subject.
         message = Message(subject, reply, 0, b"x")
         message.target = self.deliver
         engine.router.post_message(engine.accounts.default, message)
@@ -80,7 +80,7 @@ class Origin:
         self.client.send(b"%b %b %b %b\r\n%b%b\r\n" % (verb, subject, reply, sizes, block, body))
 
     def read_directly(self, stream: bytes, seq: int) -> bytes:
-        """Return which stream answered a direct read; empty where it has no such message."""
+        """Return the name of the stream that answered a direct get, or nothing if it lacks the message."""
         body = b'{"seq":%d}' % seq
         self.owner.send(b"PUB $JS.API.DIRECT.GET.%b r %d\r\n%b\r\n" % (stream, len(body), body))
         (answer,) = (each for each in ClientParser().feed(self.owner.receive()) if isinstance(each, MsgReceived))
@@ -94,14 +94,14 @@ class Origin:
 
 
 def start_of(request: MsgReceived) -> tuple[str, int]:
-    """Return where a request begins."""
+    """Return the deliver policy and the start sequence of a consumer create request."""
     config = json.loads(request.payload)["config"]
     return config["deliver_policy"], config.get("opt_start_seq", 0)
 
 
 @pytest.mark.req("STR-MIR-010")
-def test_an_origin_that_refuses_is_asked_ever_later() -> None:
-    """The waits double, up to a minute, and the error is shown until the origin is there."""
+def test_origin_errors_are_retried_with_exponential_backoff() -> None:
+    """The delay doubles up to one minute, and the stream info shows the error until the origin is available."""
     origin = Origin()
     waits, now = [], origin.server.now
     (request,) = origin.wait()
@@ -122,8 +122,8 @@ def test_an_origin_that_refuses_is_asked_ever_later() -> None:
 
 
 @pytest.mark.req("STR-MIR-010")
-def test_silence_and_gaps_begin_anew_behind_what_is_copied() -> None:
-    """Ten seconds without a sign, a delivery that is missing, and a heartbeat that tells of one, are all the same."""
+def test_silence_or_a_gap_recreates_the_consumer_after_last_copy() -> None:
+    """Ten seconds of silence, a missing delivery and a heartbeat that reveals one all have the same effect."""
     origin = Origin()
     (request,) = origin.wait()
     assert start_of(request) == ("all", 0)
@@ -147,8 +147,8 @@ def test_silence_and_gaps_begin_anew_behind_what_is_copied() -> None:
 
 
 @pytest.mark.req("STR-SRC-008", "ERR-10225")
-def test_an_origin_that_was_made_anew_is_copied_from_its_beginning() -> None:
-    """The identity tells the old stream from the new one."""
+def test_recreated_origin_is_copied_from_its_beginning() -> None:
+    """The stream identity distinguishes the old origin from the new one."""
     origin = Origin(sources=[{"name": "O", "external": ELSEWHERE}])
     (request,) = origin.wait()
     origin.answer(request)
@@ -170,8 +170,8 @@ def test_an_origin_that_was_made_anew_is_copied_from_its_beginning() -> None:
 
 
 @pytest.mark.req("STR-API-011")
-def test_an_older_origin_is_asked_in_an_older_form() -> None:
-    """Where the API level is too high, identities are left out first, then all that is newer than mirrors."""
+def test_consumer_request_falls_back_for_an_older_origin() -> None:
+    """If the origin rejects the API level, the request first omits the identity, then all newer fields."""
     origin = Origin(sources=[{"name": "O", "external": ELSEWHERE}])
     (request,) = origin.wait()
     levels = []
@@ -184,8 +184,8 @@ def test_an_older_origin_is_asked_in_an_older_form() -> None:
     assert "sourcing" not in json.loads(request.payload)["config"]
 
 
-def test_an_older_origin_makes_another_consumer_each_time() -> None:
-    """The one before may still be there, which an older server does not let begin elsewhere."""
+def test_older_origin_gets_a_new_consumer_name_each_time() -> None:
+    """The previous consumer may still exist, and an older server does not allow its start position to change."""
     origin = Origin(sources=[{"name": "O", "external": ELSEWHERE}])
     (request,) = origin.wait()
     names = set()
@@ -201,15 +201,15 @@ def test_an_older_origin_makes_another_consumer_each_time() -> None:
 
 
 @pytest.mark.req("CON-PSH-007", "STR-MIR-009")
-def test_flow_control_is_answered_with_what_is_stored() -> None:
-    """The answer tells the last delivery, and the last message of the origin, that are copied."""
+def test_flow_control_response_has_the_last_stored_sequences() -> None:
+    """The response has the consumer sequence and the stream sequence of the last copied message."""
     origin = Origin()
     (request,) = origin.wait()
     origin.answer(request)
     origin.deliver_message(3, 1)
     flow = origin.connect(b"SUB $JS.FC.> 1")
     block = headers.build(b"100 FlowControl Request", [])
-    engine = origin.server.broker.engine  # no client may publish with such a reply
+    engine = origin.server.broker.engine  # A client may not publish with this reply subject.
     engine.router.post(engine.accounts.default, origin.deliver, b"$JS.FC.O.C-1.abcd", len(block), block)
     origin.server.turn(DeadlineReached())
     (answer,) = (each for each in ClientParser().feed(flow.receive()) if isinstance(each, MsgReceived))
@@ -219,8 +219,8 @@ def test_flow_control_is_answered_with_what_is_stored() -> None:
 
 @pytest.mark.req("STR-SRC-010")
 @pytest.mark.parametrize("kind", ["mirror", "sources"])
-def test_a_full_stream_holds_up_its_origin(kind: str) -> None:
-    """What finds no room is asked for again once there is some, and nothing behind it comes first."""
+def test_full_stream_pauses_copying_until_it_has_room(kind: str) -> None:
+    """A message that does not fit is requested again when there is room, and no later message overtakes it."""
     source = {"name": "O", "external": ELSEWHERE}
     origin = Origin(**{kind: source if kind == "mirror" else [source]}, discard="new", max_msgs=1)
     (request,) = origin.wait()
@@ -239,8 +239,8 @@ def test_a_full_stream_holds_up_its_origin(kind: str) -> None:
 
 
 @pytest.mark.req("STR-SRC-010", "STR-MIR-008")
-def test_what_the_origin_has_no_more_holds_up_nothing() -> None:
-    """A message that cannot be stored is asked for again every ten seconds; where it is gone, the next one comes."""
+def test_copying_skips_a_blocked_message_that_the_origin_removed() -> None:
+    """A message that cannot be stored is requested every ten seconds. If the origin removes it, the next follows."""
     limits = {"discard": "new", "max_msgs_per_subject": 1, "discard_new_per_subject": True}
     origin = Origin(sources=[{"name": "O", "external": ELSEWHERE}], **limits)
     (request,) = origin.wait()
@@ -256,8 +256,8 @@ def test_what_the_origin_has_no_more_holds_up_nothing() -> None:
 
 
 @pytest.mark.req("STR-SRC-014")
-def test_a_consumer_that_was_made_for_the_copying_is_reset() -> None:
-    """Nothing is asked of the origin but to begin again."""
+def test_source_with_a_named_consumer_resets_that_consumer() -> None:
+    """The source only sends a reset request to the origin."""
     consumer = {"name": "C-1", "deliver_subject": "dd"}
     origin = Origin(sources=[{"name": "O", "external": ELSEWHERE, "consumer": consumer}])
     (request,) = origin.wait()
@@ -270,8 +270,8 @@ def test_a_consumer_that_was_made_for_the_copying_is_reset() -> None:
 
 
 @pytest.mark.req("STR-MIR-009")
-def test_a_stream_that_is_deleted_lets_the_origin_forget_it() -> None:
-    """The consumer goes, under the name that the origin gave it."""
+def test_deleting_a_mirror_deletes_its_consumer_on_the_origin() -> None:
+    """The delete request uses the consumer name that the origin returned."""
     origin = Origin()
     (request,) = origin.wait()
     origin.answer(request)
@@ -281,8 +281,8 @@ def test_a_stream_that_is_deleted_lets_the_origin_forget_it() -> None:
 
 
 @pytest.mark.req("STR-MIR-012")
-def test_a_mirror_answers_direct_reads_for_its_origin() -> None:
-    """Once nearly all is copied, and where the mirror leaves nothing out; the answer tells who gave it."""
+def test_mirror_answers_direct_gets_for_its_origin() -> None:
+    """A mirror answers if it is nearly caught up and has no filter. The response names the stream that answered."""
     origin = Origin(subjects=["m"])
     origin.api("STREAM.CREATE.O", {"name": "O", "subjects": ["o.*"], "allow_direct": True, "max_msgs": 3})
     origin.api("STREAM.CREATE.W", {"name": "W", "mirror": {"name": "O"}})

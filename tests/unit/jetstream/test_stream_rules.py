@@ -1,4 +1,4 @@
-"""Rules of streams that concern their consumers, their time, and what a crowd publishes at once."""
+"""Stream rules that concern consumers, time, and bursts of publishes."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ CONNECT: Final = b'CONNECT {"headers":true,"verbose":false}\r\nSUB r 1\r\n'
 
 
 class Asker:
-    """A client that asks the API of a server in virtual time."""
+    """An API client of a server in virtual time."""
 
     def __init__(self) -> None:
         self.server = VirtualServer()
@@ -29,7 +29,7 @@ class Asker:
         return client
 
     def ask(self, endpoint: str, **body: Any) -> dict[str, Any]:  # noqa: ANN401 - JSON
-        """Return an answer of the API."""
+        """Send an API request and return the response."""
         text = json.dumps(body).encode() if body else b""
         self.client.send(b"PUB $JS.API.%b r %d\r\n%b\r\n" % (endpoint.encode(), len(text), text))
         return self.answer()
@@ -53,8 +53,8 @@ class Asker:
 
 
 @pytest.mark.req("STR-UPD-012")
-def test_new_limits_leave_consumers_as_they_are() -> None:
-    """A consumer keeps what it got by default; the next one gets the new default."""
+def test_new_consumer_limits_apply_only_to_new_consumers() -> None:
+    """An existing consumer keeps its inherited value, and a new consumer gets the new default."""
     asker = Asker()
     asker.ask("STREAM.CREATE.S", name="S", consumer_limits={"max_ack_pending": 10})
     assert asker.consume("old")["config"]["max_ack_pending"] == 10
@@ -64,8 +64,8 @@ def test_new_limits_leave_consumers_as_they_are() -> None:
 
 
 @pytest.mark.req("STR-RET-009", "CON-SRC-004")
-def test_those_who_copy_take_no_place_on_a_work_queue() -> None:
-    """A mirror and a source read a work queue beside its one consumer."""
+def test_mirror_and_source_do_not_block_a_work_queue_consumer() -> None:
+    """A mirror and a source can read a work queue in addition to its one consumer."""
     asker = Asker()
     asker.ask("STREAM.CREATE.S", name="S", retention="workqueue")
     asker.ask("STREAM.CREATE.M", name="M", mirror={"name": "S"})
@@ -77,8 +77,8 @@ def test_those_who_copy_take_no_place_on_a_work_queue() -> None:
 
 
 @pytest.mark.req("STR-RET-009", "ERR-10026")
-def test_those_who_copy_are_not_counted() -> None:
-    """A stream that has as many consumers as it may is copied all the same, and a copy is none of them."""
+def test_mirrors_do_not_count_towards_max_consumers() -> None:
+    """Mirrors use no consumer slot, and a stream that has reached ``max_consumers`` can still be mirrored."""
     asker = Asker()
     asker.ask("STREAM.CREATE.S", name="S", max_consumers=2)
     for name in ("M", "N"):
@@ -93,8 +93,8 @@ def test_those_who_copy_are_not_counted() -> None:
 
 
 @pytest.mark.req("STR-MGET-006")
-def test_a_message_is_found_by_its_time() -> None:
-    """The first one stored at the time or later is returned; behind the last one there is none."""
+def test_get_by_start_time_returns_the_first_message_from_then_on() -> None:
+    """The first message stored at or after the time is returned. A time after the last message finds nothing."""
     asker = Asker()
     asker.ask("STREAM.CREATE.S", name="S")
     times = []
@@ -109,8 +109,8 @@ def test_a_message_is_found_by_its_time() -> None:
 
 
 @pytest.mark.req("STR-PRG-010", "CON-PRG-001")
-def test_a_purge_moves_consumers_on() -> None:
-    """A consumer of a purged stream has nothing to wait for, and begins with what comes next."""
+def test_purge_advances_consumers_past_the_purged_messages() -> None:
+    """A consumer of a purged stream has no pending messages, and continues with the next message."""
     asker = Asker()
     asker.ask("STREAM.CREATE.S", name="S")
     for _ in range(3):
@@ -123,7 +123,7 @@ def test_a_purge_moves_consumers_on() -> None:
 
 @pytest.mark.req("STR-TTL-006")
 def test_a_time_to_live_survives_a_restart() -> None:
-    """The message goes when its own time is over, not that of the new server."""
+    """The message expires at its original deadline, because a restart does not reset the TTL."""
     asker = Asker()
     asker.ask("STREAM.CREATE.S", name="S", allow_msg_ttl=True)
     asker.publish("S", b"NATS/1.0\r\nNats-TTL: 5\r\n\r\n")
@@ -136,8 +136,8 @@ def test_a_time_to_live_survives_a_restart() -> None:
 
 
 @pytest.mark.req("STR-TTL-007")
-def test_times_to_live_count_from_the_update_that_allows_them() -> None:
-    """A mirror that allows TTLs later on lets go what is over, and keeps what never is."""
+def test_enabling_ttls_on_a_mirror_applies_to_stored_messages() -> None:
+    """A mirror that enables TTLs later removes expired messages, and keeps those with the TTL ``never``."""
     asker = Asker()
     asker.ask("STREAM.CREATE.S", name="S", subjects=["s.*"], allow_msg_ttl=True)
     asker.ask("STREAM.CREATE.M", name="M", mirror={"name": "S"})
@@ -153,8 +153,8 @@ def test_times_to_live_count_from_the_update_that_allows_them() -> None:
 
 
 @pytest.mark.req("STR-PUB-010")
-def test_a_crowd_of_messages_is_stored_to_the_last() -> None:
-    """There is no queue before a stream that could overflow: what is read is stored within the turn."""
+def test_burst_of_publishes_is_stored_without_loss() -> None:
+    """A stream has no input queue that could overflow, because each message is stored in the turn that reads it."""
     asker = Asker()
     asker.ask("STREAM.CREATE.S", name="S", storage="memory")
     asker.client.send(b"PUB S 1\r\nx\r\n" * 100_001)
@@ -162,8 +162,8 @@ def test_a_crowd_of_messages_is_stored_to_the_last() -> None:
 
 
 @pytest.mark.req("STR-MIR-009")
-def test_a_large_stream_is_copied_in_many_turns() -> None:
-    """Whoever else is served waits for some hundred messages, not for all of them."""
+def test_mirror_copies_a_large_stream_incrementally() -> None:
+    """Other clients wait for a few hundred messages to be copied, not for the whole stream."""
     asker = Asker()
     asker.ask("STREAM.CREATE.S", name="S", storage="memory")
     asker.client.send(b"PUB S 1\r\nx\r\n" * 5_000)

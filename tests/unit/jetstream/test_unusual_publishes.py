@@ -10,8 +10,8 @@ from refjs.conform.traces.run import play_here
 
 
 @pytest.mark.req("STR-TRF-006")
-def test_a_subject_with_an_empty_token_is_pending_for_an_unfiltered_consumer() -> None:
-    """The count used to miss the message, and became negative at its delivery."""
+def test_subject_with_an_empty_token_counts_as_pending() -> None:
+    """If the count missed the message, it would become negative at the delivery."""
     builder = TraceBuilder()
     builder.create(subject_transform={"src": "%.*.*", "dest": "%.{{split(1,x)}}.{{wildcard(2)}}"})
     builder.ask("CONSUMER.CREATE.%S.C", {"stream_name": "%S", "config": {"durable_name": "C"}})
@@ -30,7 +30,7 @@ def test_a_message_with_an_empty_batch_id_is_stored_at_once() -> None:
 
 
 @pytest.mark.req("STR-MIR-002")
-def test_pedantic_mode_refuses_mirror_direct_without_allow_direct_on_the_origin() -> None:
+def test_pedantic_mode_rejects_mirror_direct_if_origin_lacks_direct() -> None:
     """Without pedantic mode, the server clears the setting."""
     builder = TraceBuilder()
     builder.create()
