@@ -1,1 +1,1 @@
-"""The asyncio edge, part by part."""
+"""Unit tests of the asyncio server."""

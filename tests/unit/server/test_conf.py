@@ -1,4 +1,4 @@
-"""The grammar of configuration files: no text crashes the parser, and what is written is read."""
+"""The grammar of configuration files: no input crashes the parser, and values round-trip."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from refjs.server.conf.values import ConfigError, Value
 Plain: TypeAlias = "str | int | bool | list[Plain] | dict[str, Plain]"
 
 texts = st.text(st.characters(codec="utf-8", exclude_characters="\0"))
-keys = texts.filter(lambda key: not {"'", '"'} <= {*key})  # nothing is escaped in them
+keys = texts.filter(lambda key: not {"'", '"'} <= {*key})  # Keys have no escapes.
 plain = st.recursive(
     texts | st.integers(-(1 << 63), (1 << 63) - 1) | st.booleans(),
     lambda inner: st.lists(inner, max_size=4) | st.dictionaries(keys, inner, max_size=4),
@@ -25,7 +25,7 @@ plain = st.recursive(
 
 
 def written(value: Plain) -> str:
-    """Return the value as a configuration says it."""
+    """Return the value in configuration syntax."""
     match value:
         case bool():
             return "yes" if value else "no"
@@ -46,7 +46,7 @@ def key_of(key: str) -> str:
 
 
 def read(value: Value) -> Plain:
-    """Return the value without its places."""
+    """Return the value without its source locations."""
     match value.content:
         case list():
             return [read(each) for each in value.content]
@@ -59,7 +59,7 @@ def read(value: Value) -> Plain:
 
 
 def outcome(text: str) -> str:
-    """Return the digest of the values, or the complaint."""
+    """Return the digest of the values, or the error message."""
     try:
         return digest(parse_text(text, "f", {"a": "$a", "k": "1k"}))
     except ConfigError as error_text:
@@ -68,27 +68,27 @@ def outcome(text: str) -> str:
 
 @pytest.mark.req("CFG-GRM-001", "CFG-GRM-002")
 @given(value=plain)
-def test_what_is_written_is_read(value: Plain) -> None:
-    """Any value, written down, is read again as it was."""
+def test_values_round_trip_through_the_parser(value: Plain) -> None:
+    """Parsing the text of any value gives the same value."""
     assert read(parse_text(f"x: {written(value)}\n", "f", {})["x"]) == value
 
 
 @given(text=st.text() | st.text("{}[]()'\"=:,;#/$\\\n\r a1.-kinclude"))
-def test_no_text_crashes(text: str) -> None:
-    """Any text has values, or a complaint."""
+def test_arbitrary_text_does_not_crash_the_parser(text: str) -> None:
+    """Any text gives either values or a configuration error."""
     assert outcome(text)
 
 
 @pytest.mark.parametrize("text", ["[" * 100_000, "a {" * 100_000, "{" * 100_000, "x: " + "[" * 9_999 + "]" * 9_999])
 @pytest.mark.long
-def test_depth_is_no_danger(text: str) -> None:
-    """Nesting of any depth is read, or refused, without exhausting the stack."""
+def test_deep_nesting_does_not_overflow_the_stack(text: str) -> None:
+    """Nesting of any depth is parsed or rejected without exhausting the stack."""
     assert outcome(text)
 
 
 @pytest.mark.req("CFG-GRM-004", "CFG-GRM-010")
-def test_files_that_include_themselves(tmp_path: Path) -> None:
-    """A file that includes itself, directly or by way of others, is refused in a sentence (nats-server crashes)."""
+def test_include_cycle_is_rejected(tmp_path: Path) -> None:
+    """A file that includes itself, directly or indirectly, gets a clear error. nats-server crashes on it."""
     path = tmp_path / "a.conf"
     path.write_text("include b.conf\n")
     (tmp_path / "b.conf").write_text("include a.conf\n")
@@ -102,8 +102,8 @@ def test_files_that_include_themselves(tmp_path: Path) -> None:
 
 
 @pytest.mark.req("CFG-GRM-006", "CFG-GRM-009")
-def test_places() -> None:
-    """A value stands where its key begins: columns are bytes, from 0 on the first line and from 1 on others."""
+def test_values_have_the_line_and_byte_column_of_their_key() -> None:
+    """A value's location is the start of its key. Columns count bytes, from 0 on line 1 and from 1 on others."""
     values = parse_text('port: 1, "\u00e9": 2\n  c: {\n\u00e9: [1 2]}'.replace("1 2", "a"), "f", {})
     assert str(values["port"].location) == "f:1:0"
     assert str(values["\u00e9"].location) == "f:1:10"

@@ -1,4 +1,4 @@
-"""refjs under the name of nats-server, as harnesses start, find and stop it."""
+"""refjs installed under the name nats-server, as test harnesses find, start and stop it."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ def install(*words: str | Path, path: str = "") -> subprocess.CompletedProcess[s
     return subprocess.run(command, capture_output=True, text=True, check=False, cwd=ROOT, env=environment)
 
 
-def test_a_harness_finds_nats_server(tmp_path: Path) -> None:
-    """The program on PATH tells nats-server's version, names its ports file after its own pid, and ends cleanly."""
+def test_installed_shim_runs_like_nats_server(tmp_path: Path) -> None:
+    """The program on PATH prints nats-server's version, names its ports file after its own pid, and exits cleanly."""
     path = f"{tmp_path}:{os.environ['PATH']}"
     assert install(tmp_path, path=path).stdout == f"{tmp_path}/nats-server now runs refjs\n"
     environment = {**os.environ, "PATH": path, "PYTHONPATH": str(ROOT)}
@@ -46,13 +46,13 @@ def test_a_harness_finds_nats_server(tmp_path: Path) -> None:
     assert not ports.exists()
 
 
-def test_it_says_where_it_is_not_found(tmp_path: Path) -> None:
-    """A directory that PATH does not begin with is named, with what to do."""
+def test_install_outside_path_prints_the_export_command(tmp_path: Path) -> None:
+    """If PATH does not begin with the directory, the output says how to add it."""
     assert f'export PATH="{tmp_path}:$PATH"' in install(tmp_path).stdout
 
 
-def test_only_what_was_installed_is_replaced_or_removed(tmp_path: Path) -> None:
-    """A program that is not refjs stays, whatever is asked; our own is renewed, and removed."""
+def test_installer_replaces_or_removes_only_its_own_shim(tmp_path: Path) -> None:
+    """A program that is not refjs is never changed. The installed program can be replaced and removed."""
     program = tmp_path / "nats-server"
     program.write_text("#!/bin/sh\n")
     for words in ((tmp_path,), ("--remove", tmp_path)):
@@ -65,14 +65,14 @@ def test_only_what_was_installed_is_replaced_or_removed(tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == []
 
 
-def test_a_directory_that_is_not_there(tmp_path: Path) -> None:
-    """A program that cannot be written is told in a sentence."""
+def test_install_into_a_missing_directory_fails_with_a_message(tmp_path: Path) -> None:
+    """If the program cannot be written, the command prints a one-line error."""
     refused = install(tmp_path / "missing")
     assert (refused.returncode, refused.stderr) == (1, f"{tmp_path}/missing/nats-server: no such file or directory\n")
 
 
-def test_refjs_is_not_its_own_judge(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Who looks for the released server does not take refjs for it."""
+def test_find_nats_server_skips_the_refjs_shim(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The search for a released nats-server does not return refjs."""
     install(tmp_path)
     monkeypatch.setenv("PATH", str(tmp_path))
     monkeypatch.setattr(sys, "executable", str(tmp_path / "python"))

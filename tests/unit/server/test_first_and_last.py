@@ -44,7 +44,7 @@ async def _member(name: str, home: Path, route_port: int, *others: int) -> Async
 
 
 @pytest.mark.req("PRO-INF-009")
-def test_the_first_info_lists_the_cluster(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_first_info_lists_all_cluster_urls(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """A server is ready as soon as each route has connected, failed or led back to itself, and not earlier."""
     monkeypatch.setattr(routes, "_FIRST_ATTEMPTS_SECONDS", 2 * _PATIENCE_SECONDS)
     first, second, third, unused = free_ports(4)

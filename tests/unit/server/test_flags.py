@@ -1,4 +1,4 @@
-"""The command line of ``refjs serve`` is that of nats-server."""
+"""``refjs serve`` has the same command line as nats-server."""
 
 from __future__ import annotations
 
@@ -89,21 +89,21 @@ def test_flags_become_options(arguments: list[str], options: ServerOptions) -> N
 
 @pytest.mark.req("CFG-CLI-004")
 @pytest.mark.parametrize(("arguments", "complaint"), COMPLAINTS)
-def test_wrong_flags_get_the_usage(arguments: list[str], complaint: str) -> None:
-    """A wrong flag or value is answered by a complaint and the usage."""
+def test_invalid_flag_prints_an_error_and_the_usage(arguments: list[str], complaint: str) -> None:
+    """An invalid flag or value gives an error message and the usage text."""
     assert parse(arguments) == ShowUsage(complaint)
 
 
 @pytest.mark.req("CFG-CLI-004", "CFG-TOP-001")
 @pytest.mark.parametrize(("arguments", "sentence"), REFUSALS)
-def test_refusals(arguments: list[str], sentence: str) -> None:
-    """What is no flag, and what cannot be a name, is refused in nats-server's words."""
+def test_stray_arguments_and_invalid_names_are_rejected(arguments: list[str], sentence: str) -> None:
+    """An argument that is not a flag, and an invalid name, are rejected with nats-server's message."""
     assert parse(arguments) == Refuse(sentence)
 
 
 @pytest.mark.parametrize("flag", ["-s", "-r=x", "--profile 1"])
-def test_flags_we_lack_are_named(flag: str) -> None:
-    """A flag of nats-server that refjs does without is named when the server starts; a strict one does not start."""
+def test_unsupported_flag_is_reported_and_fatal_with_strict(flag: str) -> None:
+    """A nats-server flag that refjs does not support is reported at startup, and ``--strict`` rejects it."""
     spelling = flag.partition(" ")[0].partition("=")[0].lstrip("-")
     verdict = parse(["-js", *flag.split()])
     assert isinstance(verdict, Run)
@@ -113,16 +113,16 @@ def test_flags_we_lack_are_named(flag: str) -> None:
 
 
 @pytest.mark.parametrize("flag", ["-s=false", "-r=", "--profile 0"])
-def test_flags_that_ask_for_nothing(flag: str) -> None:
-    """What is switched off is not missed."""
+def test_disabled_unsupported_flag_is_accepted_with_strict(flag: str) -> None:
+    """An unsupported flag that is switched off is not reported."""
     verdict = parse(["--strict", *flag.split()])
     assert isinstance(verdict, Run)
     assert not verdict.options.not_served
 
 
 @pytest.mark.req("CFG-CLI-001", "CFG-CLS-001")
-def test_a_cluster_by_flags() -> None:
-    """The flags of a cluster say what its block would."""
+def test_cluster_flags_set_the_cluster_config() -> None:
+    """The cluster flags give the same options as a ``cluster`` block."""
     words = "--cluster nats://u:p@h:6 --cluster_name C --routes nats://a:1,nats://b:2 --no_advertise"
     verdict = parse(words.split())
     assert isinstance(verdict, Run)
@@ -146,8 +146,8 @@ def test_a_cluster_by_flags() -> None:
         "-js -n a --cluster nats://127.0.0.1:-1 --routes nats://127.0.0.1:1",
     ],
 )
-def test_what_a_cluster_needs(arguments: str) -> None:
-    """What a cluster cannot do without is missed in nats-server's words."""
+def test_invalid_cluster_flags_get_nats_servers_error(arguments: str) -> None:
+    """A missing or invalid cluster setting is reported with nats-server's message."""
     binary = find_nats_server()
     assert binary is not None
     ended = subprocess.run([binary, *arguments.split()], capture_output=True, text=True, timeout=60, check=False)
@@ -156,8 +156,8 @@ def test_what_a_cluster_needs(arguments: str) -> None:
 
 
 @pytest.mark.req("CFG-CLI-013", "CFG-TOP-010")
-def test_flags_of_the_newest_release() -> None:
-    """What 2.15.3 has brought is complained of in its words."""
+def test_misused_flags_of_2_15_3_get_nats_servers_error() -> None:
+    """Errors in the flags that 2.15.3 added have the messages of that release."""
     reason = 'expected true, false, or optional: strconv.ParseBool: parsing "x": invalid syntax'
     assert parse(["--tlsverify=x"]) == ShowUsage(f'invalid boolean value "x" for -tlsverify: {reason}')
     lonely = Refuse("nats-server: --test_reload can only be used together with -t")
@@ -168,25 +168,25 @@ def test_flags_of_the_newest_release() -> None:
 @pytest.mark.parametrize(
     "words", ["-v", "--version", "-h -v", "-v x", "-c f -v", "version", "-js VERSION", "version -x", "-c f -t version"]
 )
-def test_version_goes_before_everything(words: str) -> None:
-    """A well-formed command line with -v, or the word, shows the version, whatever else it says."""
+def test_version_takes_precedence_over_other_arguments(words: str) -> None:
+    """A well-formed command line with ``-v`` or ``version`` shows the version, whatever else it contains."""
     assert parse(words.split()) == ShowVersion()
 
 
 @pytest.mark.req("CFG-CLI-004")
 @pytest.mark.parametrize("words", ["help", "-js Help", "help tls"])
-def test_help_is_a_word_too(words: str) -> None:
-    """The word is as good as the flag."""
+def test_help_argument_shows_the_usage(words: str) -> None:
+    """The argument ``help`` works like the flag."""
     assert parse(words.split()) == ShowUsage("")
 
 
 @given(st.lists(st.text(max_size=8) | st.sampled_from(["-p", "-js", "-v", "--", "-a", "-p=-1", "x", "-D=0"])))
-def test_parse_is_total(arguments: list[str]) -> None:
-    """Any words whatever give a verdict."""
+def test_arbitrary_arguments_do_not_crash_the_parser(arguments: list[str]) -> None:
+    """Any list of arguments gives a result."""
     assert parse(arguments) is not None
 
 
-def test_usage_names_every_flag() -> None:
+def test_usage_lists_supported_and_unsupported_flags() -> None:
     """The usage shows supported and unsupported flags alike."""
     text = usage()
     assert all(flag in text for flag in ("--addr", "-sd", "--ports_file_dir", "-cluster_name", "-DV"))
@@ -194,8 +194,8 @@ def test_usage_names_every_flag() -> None:
 
 @pytest.mark.peer
 @pytest.mark.parametrize(("arguments", "complaint"), COMPLAINTS)
-def test_the_real_server_complains_alike(arguments: list[str], complaint: str) -> None:
-    """The released server writes the same complaint to stderr, its usage to stdout, and exits 0."""
+def test_nats_server_prints_the_same_flag_errors(arguments: list[str], complaint: str) -> None:
+    """nats-server writes the same error to stderr and its usage to stdout, and exits with code 0."""
     binary = find_nats_server()
     assert binary is not None
     ran = subprocess.run([binary, *arguments], capture_output=True, text=True, check=False, timeout=60)
@@ -205,8 +205,8 @@ def test_the_real_server_complains_alike(arguments: list[str], complaint: str) -
 
 @pytest.mark.peer
 @pytest.mark.parametrize(("arguments", "sentence"), REFUSALS)
-def test_the_real_server_refuses_alike(arguments: list[str], sentence: str) -> None:
-    """The released server writes the same refusal to stderr and exits 1."""
+def test_nats_server_rejects_the_same_arguments(arguments: list[str], sentence: str) -> None:
+    """nats-server writes the same error to stderr and exits with code 1."""
     binary = find_nats_server()
     assert binary is not None
     ran = subprocess.run([binary, *arguments], capture_output=True, text=True, check=False, timeout=60)

@@ -1,4 +1,4 @@
-"""A server that retires: who is told, who is closed when, and that nobody comes in any more."""
+"""Lame duck mode: which clients are notified, when they are closed, and the refusal of new connections."""
 
 from __future__ import annotations
 
@@ -37,13 +37,13 @@ def join(serving: Serving, protocol: int) -> socket.socket:
 
 
 def retire(serving: Serving) -> Future[None]:
-    """Begin, and return what is done when the server may end."""
+    """Enter lame duck mode, and return a future that completes when the server may exit."""
     return serving.begin(serving.server.retire())
 
 
 @pytest.mark.req("PRO-INF-007")
-def test_clients_are_told() -> None:
-    """Clients of protocol 1 get INFO with ``ldm``, others nothing; both are served on; new ones are refused."""
+def test_clients_get_ldm_info_and_new_connections_are_refused() -> None:
+    """Only clients of protocol 1 get INFO with ``ldm``. Existing clients are still served, and new ones refused."""
     with Serving(ServerOptions(limits=QUICK, jetstream=True, websocket=WebSocketConfig(host=HOST, port=-1))) as serving:
         with join(serving, 1) as new, join(serving, 0) as old:
             retired = retire(serving)
@@ -62,8 +62,8 @@ def test_clients_are_told() -> None:
 
 
 @pytest.mark.req("CON-PUL-021")
-def test_jetstream_is_served_until_the_end() -> None:
-    """What clients publish, and ask for, once they are told to go is stored, acknowledged and delivered."""
+def test_jetstream_keeps_working_in_lame_duck_mode() -> None:
+    """A message that a client publishes after the lame duck notice is stored and acknowledged."""
     with Serving(ServerOptions(limits=QUICK, jetstream=True)) as serving, join(serving, 1) as client:
         client.sendall(b'SUB i.* 1\r\nPUB $JS.API.STREAM.CREATE.S i.1 29\r\n{"name":"S","subjects":["s"]}\r\n')
         assert b"MSG i.1" in line(client)
@@ -76,15 +76,15 @@ def test_jetstream_is_served_until_the_end() -> None:
         retired.result(5)
 
 
-def test_clients_are_closed_one_by_one() -> None:
-    """After the grace period the clients are closed in no order, apart by half to all of their share of the time."""
+def test_clients_are_closed_after_the_grace_period() -> None:
+    """Clients are closed after the grace period, in any order, at 50% to 100% of an even spacing."""
     limits = Limits(lame_duck_grace_period=100 * MILLISECOND, lame_duck_duration=700 * MILLISECOND)
     with Serving(ServerOptions(limits=limits)) as serving:
         clients = [join(serving, 0) for _ in range(4)]
         started = time.monotonic()
         retired = retire(serving)
         ends: list[float] = []
-        clients[0].close()  # who goes by himself keeps nobody waiting
+        clients[0].close()  # A client that disconnects by itself does not delay the others.
         for client in clients[1:]:
             assert client.recv(1) == b""
             ends.append(time.monotonic() - started)
@@ -95,7 +95,7 @@ def test_clients_are_closed_one_by_one() -> None:
         assert len(times) == 3
 
 
-def test_without_clients_it_is_over_at_once() -> None:
-    """With nobody connected there is no grace period."""
+def test_server_without_clients_skips_the_grace_period() -> None:
+    """If no client is connected, there is no grace period."""
     with Serving(ServerOptions(limits=Limits(lame_duck_grace_period=100 * SECOND))) as serving:
         retire(serving).result(1)

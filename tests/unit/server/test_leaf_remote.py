@@ -1,4 +1,4 @@
-"""Hubs to connect to: their URLs in turn, and who we are to them."""
+"""Leaf node remotes: the rotation of hub URLs, and the credentials sent to a hub."""
 
 from __future__ import annotations
 
@@ -23,21 +23,21 @@ TWO = ("nats-leaf://u:p@one:7000", "nats-leaf://two")
 
 
 def turns(urls: Urls, count: int) -> list[str]:
-    """Return where the next ``count`` attempts go."""
+    """Return the addresses of the next ``count`` attempts."""
     return [where(urls.next()) for _ in range(count)]
 
 
 @pytest.mark.req("LEAF-RMT-001")
 def test_urls_are_tried_in_turn() -> None:
-    """In the order of the configuration where that is asked for, else in some order; 7422 is the usual port."""
+    """With ``no_randomize``, URLs are tried in the configured order. The default port is 7422."""
     assert turns(Urls(LeafRemote(TWO, no_randomize=True)), 4) == ["one:7000", "two:7422", "one:7000", "two:7422"]
     assert sorted(turns(Urls(LeafRemote(TWO)), 2)) == ["one:7000", "two:7422"]
     assert turns(Urls(LeafRemote(("ws://web", "wss://web"), no_randomize=True)), 2) == ["web:80", "web:443"]
 
 
 @pytest.mark.req("LEAF-RMT-001")
-def test_what_a_hub_tells_of_itself_is_learned_once() -> None:
-    """Further addresses come after the configured ones, with the credentials of the first; or not at all."""
+def test_discovered_hub_urls_are_added_once_unless_ignored() -> None:
+    """Discovered addresses follow the configured ones and use the first URL's credentials, unless ignored."""
     urls = Urls(LeafRemote(TWO, no_randomize=True))
     urls.learn(["one:7000", "three:7001"])
     urls.learn(["three:7001"])
@@ -71,8 +71,8 @@ def test_a_remote_learns_the_addresses_for_its_transport() -> None:
 
 
 @pytest.mark.req("LEAF-RMT-001")
-def test_schemes_say_little() -> None:
-    """Any scheme but those of WebSockets leads to the port of leaf nodes; what is no URL stops the start."""
+def test_any_non_websocket_scheme_defaults_to_port_7422() -> None:
+    """Every scheme except the WebSocket ones uses the leaf node port. An invalid URL prevents startup."""
     for scheme in ("leaf", "LEAF", "nats", "tls", "quic"):
         assert turns(Urls(LeafRemote((f"{scheme}://hub",))), 1) == ["hub:7422"]
     with pytest.raises(StartError, match="error parsing leafnode url"):
@@ -80,8 +80,8 @@ def test_schemes_say_little() -> None:
 
 
 @pytest.mark.req("LEAF-CON-002")
-def test_who_we_are_is_told_by_the_url_a_key_or_a_file(tmp_path: Path) -> None:
-    """A user without a password is a token too; a signature is of the hub's challenge."""
+def test_credentials_come_from_the_url_an_nkey_or_a_creds_file(tmp_path: Path) -> None:
+    """A user without a password is also sent as a token. The signature covers the hub's nonce."""
     with_password = Credentials(LeafRemote(("nats-leaf://u%40x:p@h",)))
     asked = Urls(LeafRemote(("nats-leaf://u%40x:p@h",))).next()
     said = with_password.sign(asked, "nonce")
@@ -103,8 +103,8 @@ def test_who_we_are_is_told_by_the_url_a_key_or_a_file(tmp_path: Path) -> None:
     ("text", "reason"),
     [(None, "no such file or directory"), ("nothing", "no user JWT and seed found in the credentials file")],
 )
-def test_unusable_credentials_say_why(tmp_path: Path, text: str | None, reason: str) -> None:
-    """A file that is not there, and one that holds none."""
+def test_missing_or_invalid_creds_file_reports_the_reason(tmp_path: Path, text: str | None, reason: str) -> None:
+    """The error distinguishes a missing file from a file without credentials."""
     file = tmp_path / "user.creds"
     if text is not None:
         file.write_text(text)
@@ -115,8 +115,8 @@ def test_unusable_credentials_say_why(tmp_path: Path, text: str | None, reason: 
 
 
 @pytest.mark.req("EVT-MON-007")
-def test_health_of_a_leaf() -> None:
-    """A probe may ask whether every hub is connected, and is told which one is not, without its password."""
+def test_healthz_reports_a_disconnected_remote_on_request() -> None:
+    """A probe can require every remote to be connected. The error names the remote without its password."""
     port = free_ports(1)[0]
     leafnodes = LeafConfig(remotes=(LeafRemote((f"nats-leaf://u:secret@127.0.0.1:{port}",)),))
     with Serving(ServerOptions(leafnodes=leafnodes)) as serving:

@@ -1,4 +1,4 @@
-"""Listening sockets, and nats-server's words when there is none."""
+"""Listening sockets, and nats-server's error messages for a failed listen."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from refjs.server.machine import interfaces
 
 
 @pytest.mark.req("CFG-CLI-005")
-def test_a_port_in_use() -> None:
-    """A port that is taken is refused with its address."""
+def test_port_in_use_is_reported_with_its_address() -> None:
+    """The error for a port that is in use includes the address."""
     with listen("127.0.0.1", -1) as taken:
         port = bound_port(taken)
         with pytest.raises(ListenError, match=rf"^listen tcp 127\.0\.0\.1:{port}: bind: address already in use$"):
@@ -28,15 +28,15 @@ def test_a_port_in_use() -> None:
         ("no such host", -1, "listen tcp: lookup no such host: no such host"),
     ],
 )
-def test_refusals(host: str, port: int, text: str) -> None:
-    """What cannot be listened on is refused in nats-server's words."""
+def test_invalid_listen_address_gets_nats_servers_error(host: str, port: int, text: str) -> None:
+    """An address that cannot be listened on is rejected with nats-server's message."""
     with pytest.raises(ListenError) as refused:
         listen(host, port)
     assert str(refused.value) == text
 
 
-def test_everywhere() -> None:
-    """A listener on all interfaces takes connections on IPv4, and on IPv6 where there is any."""
+def test_wildcard_listener_accepts_ipv4_and_ipv6() -> None:
+    """A listener on all interfaces accepts IPv4 connections, and IPv6 connections if the machine has IPv6."""
     with listen("0.0.0.0", -1) as listener:
         port = bound_port(listener)
         reachable = addresses("0.0.0.0", port)
@@ -47,8 +47,8 @@ def test_everywhere() -> None:
 
 
 @pytest.mark.req("PRO-INF-007")
-def test_clients_are_sent_to_no_loopback(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Of a listener on all interfaces others are told the machine's own addresses, whatever its name stands for."""
+def test_wildcard_listener_advertises_non_loopback_addresses(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A listener on all interfaces advertises the machine's own addresses, whatever its host name resolves to."""
     own = ["127.0.0.1", "::1", "192.0.2.7", "fe80::7"]
     monkeypatch.setattr(interfaces, "own_addresses", lambda: own)
     assert reachable("0.0.0.0", 4) == ("192.0.2.7:4",)
@@ -58,8 +58,8 @@ def test_clients_are_sent_to_no_loopback(monkeypatch: pytest.MonkeyPatch) -> Non
 
 
 @pytest.mark.req("CFG-CLI-005")
-def test_a_name_with_several_addresses(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A listener on a name takes its IPv4 address, in whichever order the machine lists them."""
+def test_listener_on_a_host_name_prefers_ipv4(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A listener on a host name binds the IPv4 address, in whatever order the resolver lists the addresses."""
     ipv4 = (socket.AF_INET, socket.SOCK_STREAM, 6, "", ("127.0.0.1", 0))
     ipv6 = (socket.AF_INET6, socket.SOCK_STREAM, 6, "", ("::1", 0, 0, 0))
     monkeypatch.setattr(socket, "getaddrinfo", lambda *_, **__: [ipv6, ipv4])
@@ -67,6 +67,6 @@ def test_a_name_with_several_addresses(monkeypatch: pytest.MonkeyPatch) -> None:
         assert listener.getsockname()[0] == "127.0.0.1"
 
 
-def test_addresses_are_written_with_brackets() -> None:
-    """An IPv6 address stands in brackets."""
+def test_ipv6_addresses_are_formatted_with_brackets() -> None:
+    """An IPv6 address is enclosed in brackets."""
     assert (at("::1", 1), at("localhost", 1)) == ("[::1]:1", "localhost:1")

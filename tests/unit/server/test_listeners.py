@@ -1,4 +1,4 @@
-"""Where clients come in: which addresses, what INFO and the ports file say of them, and how they end."""
+"""Client listeners: their addresses, how INFO and the ports file report them, and their shutdown."""
 
 from __future__ import annotations
 
@@ -27,23 +27,23 @@ def info(connection: socket.socket) -> dict[str, object]:
     ("advertised", "host", "port"),
     [("example.com:4333", "example.com", 4333), ("example.com", "example.com", 0), ("[::1]:99", "::1", 99)],
 )
-def test_what_is_advertised(advertised: str, host: str, port: int) -> None:
-    """INFO tells what ``client_advertise`` says in the place of host and port; a port that it leaves out stays."""
+def test_client_advertise_replaces_host_and_port_in_info(advertised: str, host: str, port: int) -> None:
+    """INFO has the host and port of ``client_advertise``. If that has no port, INFO keeps the real one."""
     with Serving(ServerOptions(client_advertise=advertised)) as serving, serving.dial() as connection:
         said = info(connection)
         assert (said["host"], said["port"]) == (host, port or serving.port)
 
 
-def test_addresses_are_taken_apart() -> None:
-    """Host and port are told apart in every form that an address has."""
+def test_address_is_split_into_host_and_port() -> None:
+    """Every form of address is split into its host and its port."""
     for text, parts in (("a", ("a", 7)), ("a:1", ("a", 1)), ("::1", ("::1", 7)), ("[::1]", ("::1", 7))):
         assert split_address(text, 7) == parts
 
 
 @pytest.mark.req("CFG-TOP-001")
 @pytest.mark.parametrize("host", ["localhost", "127.0.0.1", "::1", "0.0.0.0"])
-def test_hosts(host: str) -> None:
-    """A listener is reached by each of the addresses that the ports file names, whatever its host."""
+def test_listeners_accept_connections_on_their_reported_addresses(host: str) -> None:
+    """A listener is reachable at each local address that the ports file names, whatever its host."""
     if host == "::1" and not socket.has_dualstack_ipv6():
         pytest.skip("no IPv6 here")
     listeners = Listeners(ServerOptions(host=host, port=-1, websocket=WebSocketConfig(host=host, port=-1)), Sockets())
@@ -58,8 +58,8 @@ def test_hosts(host: str) -> None:
 
 
 @pytest.mark.req("CFG-WS-001")
-def test_a_websocket_port_in_use() -> None:
-    """Where the second port cannot be had the first one is let go, and the words are nats-server's."""
+def test_websocket_port_in_use_fails_startup() -> None:
+    """If the WebSocket port is in use, the client port is released and the error has nats-server's text."""
     with socket.create_server((HOST, 0)) as taken:
         port = taken.getsockname()[1]
         with pytest.raises(StartError) as refused:
@@ -70,8 +70,8 @@ def test_a_websocket_port_in_use() -> None:
 
 @pytest.mark.req("CFG-CLI-008")
 @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
-def test_all_is_let_go(loop: str) -> None:
-    """When a server has ended nobody listens any more, and who was connected knows."""
+def test_shutdown_closes_all_listeners_and_connections(loop: str) -> None:
+    """After a shutdown, no port accepts connections, and the existing connections are closed."""
     options = ServerOptions(websocket=WebSocketConfig(host=HOST, port=-1))
     with Serving(options, loop=loop) as serving:
         ports = [int(url.rpartition(":")[2]) for urls in serving.server.ports().values() for url in urls]

@@ -1,4 +1,4 @@
-"""Text from clients stays text in the log, and secrets stay out of it.
+"""Text from clients is escaped in the log, and secrets are redacted.
 
 The quoted forms are those that nats-server 2.15.3 writes for the same input.
 """

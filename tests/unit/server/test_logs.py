@@ -15,7 +15,7 @@ from refjs.types.log_line import Level
 
 
 @pytest.mark.req("CFG-CLI-010")
-def test_line_format(tmp_path: Path) -> None:
+def test_line_has_pid_time_level_and_text(tmp_path: Path) -> None:
     """A line is the process id, the time to the microsecond, the level and the text."""
     log = Log(str(tmp_path / "log"))
     log.note("Server is ready")
@@ -24,7 +24,7 @@ def test_line_format(tmp_path: Path) -> None:
     assert re.fullmatch(r"\[\d+\] \d{4}/\d\d/\d\d \d\d:\d\d:\d\d\.\d{6} \[INF\] Server is ready\n", line)
 
 
-def test_without_time(tmp_path: Path) -> None:
+def test_line_has_no_timestamp_if_logtime_is_off(tmp_path: Path) -> None:
     """Without -T a line has no time."""
     log = Log(str(tmp_path / "log"), with_time=False)
     log.write(Level.ERROR, "x")
@@ -32,8 +32,8 @@ def test_without_time(tmp_path: Path) -> None:
     assert re.fullmatch(r"\[\d+\] \[ERR\] x\n", (tmp_path / "log").read_text())
 
 
-def test_debug_and_trace_are_asked_for(tmp_path: Path) -> None:
-    """Debug and trace lines appear only where they are switched on."""
+def test_debug_and_trace_lines_appear_only_if_enabled(tmp_path: Path) -> None:
+    """Debug and trace lines appear only if their level is enabled."""
     for debug, trace in ((False, False), (True, False), (False, True)):
         path = tmp_path / f"{debug}{trace}"
         log = Log(str(path), debug=debug, trace=trace)
@@ -58,8 +58,8 @@ def test_reopen_follows_rotation(tmp_path: Path) -> None:
 
 
 @pytest.mark.req("CFG-TOP-001", "CFG-CLI-012")
-def test_rotation(tmp_path: Path) -> None:
-    """A file that outgrows its limit is put aside, and the oldest go where there are too many."""
+def test_log_rotates_at_its_size_limit_and_purges_old_files(tmp_path: Path) -> None:
+    """A file that exceeds its size limit is rotated, and the oldest files are deleted if there are too many."""
     path = tmp_path / "log"
     log = Log(str(path), size_max=500, files_max=3)
     for number in range(200):
@@ -76,9 +76,9 @@ def test_rotation(tmp_path: Path) -> None:
 
 
 @pytest.mark.req("CFG-CLI-012")
-def test_a_rotation_that_is_refused_loses_no_line(tmp_path: Path) -> None:
-    """Where the file cannot be put aside, or opened anew, it is written on."""
-    path = tmp_path / "here" / ("n" * 240)  # with the time behind it, the name is too long
+def test_failed_rotation_loses_no_line(tmp_path: Path) -> None:
+    """If the file cannot be renamed or reopened, logging continues in the same file."""
+    path = tmp_path / "here" / ("n" * 240)  # With the timestamp suffix, the name is too long.
     path.parent.mkdir()
     log = Log(str(path), size_max=1)
     log.note("one")
@@ -93,8 +93,8 @@ def test_a_rotation_that_is_refused_loses_no_line(tmp_path: Path) -> None:
 
 
 @pytest.mark.req("CFG-RLD-002")
-def test_another_configuration(tmp_path: Path) -> None:
-    """A log that is configured anew goes on in the other file; one that cannot be opened leaves it as it was."""
+def test_reconfigured_log_switches_files_unless_the_open_fails(tmp_path: Path) -> None:
+    """A reconfigured log continues in the new file. If that cannot be opened, the log stays unchanged."""
     log = Log(str(tmp_path / "one"))
     log.configure(str(tmp_path / "two"), debug=True, trace=False, with_time=False, utc=False)
     log.write(Level.DEBUG, "x")
@@ -129,8 +129,8 @@ def test_another_configuration(tmp_path: Path) -> None:
         ),
     ],
 )
-def test_json_lines(tmp_path: Path, text: str, members: dict[str, object]) -> None:
-    """A line of JSON has time, level and process id, and what the text says of a connection in members of its own."""
+def test_json_log_line_has_structured_fields(tmp_path: Path, text: str, members: dict[str, object]) -> None:
+    """A JSON line has the time, level and process ID, and separate fields for the details of a connection."""
     log = Log(str(tmp_path / "log"), as_json=True)
     log.write(Level.WARN, text)
     log.close()
@@ -142,8 +142,8 @@ def test_json_lines(tmp_path: Path, text: str, members: dict[str, object]) -> No
     assert line == members
 
 
-def test_a_log_is_not_for_everybody(tmp_path: Path) -> None:
-    """Other users may not read the log, in which a trace has messages."""
+def test_log_file_is_not_world_readable(tmp_path: Path) -> None:
+    """Other users may not read the log, because a trace contains messages."""
     umask = os.umask(0)
     try:
         Log(str(tmp_path / "log")).close()

@@ -1,4 +1,4 @@
-"""The monitoring listener: every request gets an answer, and pages are counted."""
+"""The HTTP monitoring listener: routing, request counts and connection handling."""
 
 from __future__ import annotations
 
@@ -17,21 +17,21 @@ from refjs.server.monitor import Monitor, Reply
 
 
 def page(name: str, query: Mapping[str, str]) -> Answer | None:
-    """Return a page that shows what was asked for."""
+    """Return a page that echoes its name and query."""
     if name == "connz" and query.get("limit") == "x":
         return Answer(400, "bad", is_json=False, unreadable=True)
     return Answer(200, json.dumps({name: dict(query)})) if name in ("connz", "varz", "subsz", "healthz") else None
 
 
 def monitor(base_path: str = "") -> tuple[Monitor, Gauges]:
-    """Return a monitor of pages that ``page`` makes, and what counts for it."""
+    """Return a monitor that serves ``page``, and its gauges."""
     gauges = Gauges(ServerFacts(), lambda _: 0, lambda: 0)
     return Monitor(page, gauges, base_path), gauges
 
 
 @pytest.mark.req("EVT-MON-001")
-def test_pages() -> None:
-    """A page is looked up by its name, with the first value of each option; what is none is not found."""
+def test_requests_are_routed_by_path_and_unknown_paths_get_404() -> None:
+    """A page is looked up by name and gets the first value of each query parameter. Other paths are not found."""
     subject, _ = monitor()
     assert json.loads(subject.answer("/connz?a=1&b=x%20y&a=2&c=").body) == {"connz": {"a": "1", "b": "x y", "c": ""}}
     assert json.loads(subject.answer("/subscriptionsz").body) == {"subsz": {}}
@@ -52,16 +52,16 @@ def test_pages() -> None:
         ("/varz//", "/varz/"),
     ],
 )
-def test_paths_as_exporters_write_them(asked: str, meant: str) -> None:
-    """A path with doubled slashes or dots is redirected to the one that is meant, with its query."""
+def test_non_canonical_path_is_redirected(asked: str, meant: str) -> None:
+    """A path with doubled slashes or dots is redirected to its canonical form, with its query."""
     reply = monitor()[0].answer(asked)
     assert (reply.status, reply.location) == (307, meant)
     assert reply.body.startswith(b'<a href="/')
 
 
 @pytest.mark.req("EVT-MON-001", "EVT-MON-002")
-def test_what_is_counted() -> None:
-    """Pages are counted, by the name they go by, and not those that are unknown or cannot be read."""
+def test_only_valid_requests_are_counted_per_endpoint() -> None:
+    """Requests are counted under the endpoint's canonical name. Unknown paths and invalid queries are not."""
     subject, gauges = monitor()
     for path in ("/", "/varz", "/subsz", "/subscriptionsz", "/connz", "/connz?limit=x", "/nope", "/stacksz"):
         subject.answer(path)
@@ -69,7 +69,7 @@ def test_what_is_counted() -> None:
 
 
 @pytest.mark.req("EVT-MON-001")
-def test_base_path() -> None:
+def test_endpoints_are_served_only_under_the_base_path() -> None:
     """With a base path, pages are below it and nowhere else."""
     subject, _ = monitor("/mon")
     assert subject.answer("/mon/varz").status == 200
@@ -81,7 +81,7 @@ def test_base_path() -> None:
 
 @pytest.mark.req("EVT-MON-001")
 def test_pages_of_the_process() -> None:
-    """The stacks name this function, and the variables tell memory and command line."""
+    """``/stacksz`` names this function, and ``/debug/vars`` reports the memory use and the command line."""
     subject, _ = monitor()
     assert b"test_pages_of_the_process" in subject.answer("/stacksz").body
     variables = json.loads(subject.answer("/debug/vars").body)
@@ -90,7 +90,7 @@ def test_pages_of_the_process() -> None:
 
 
 def exchange(data: bytes, *, stays: bool = False) -> bytes:
-    """Return what a monitor answers to ``data`` before it closes; ``stays`` where more might come."""
+    """Return the monitor's response to ``data`` until it closes. With ``stays``, the client keeps its side open."""
 
     async def main() -> bytes:
         server = await asyncio.start_server(partial(monitor_http.serve_connection, monitor()[0].answer), "127.0.0.1", 0)
@@ -109,8 +109,8 @@ def exchange(data: bytes, *, stays: bool = False) -> bytes:
 
 
 @pytest.mark.req("EVT-MON-015")
-def test_requests_on_one_connection() -> None:
-    """A connection stays for the next request, also behind a body; HEAD gets no body, and any method is answered."""
+def test_keep_alive_serves_several_requests_on_one_connection() -> None:
+    """The connection stays open even after a request body. HEAD gets no body, and every method is answered."""
     answer = exchange(
         b"GET /healthz HTTP/1.1\r\nHost: x\r\n\r\nHEAD /healthz HTTP/1.1\r\nHost: x\r\n\r\n"
         b"POST /healthz HTTP/1.1\r\nHost: x\r\ncontent-length: 2\r\n\r\n{}"
@@ -143,16 +143,18 @@ HEALTH = b"GET /healthz HTTP/1.%d\r\nHost: x\r\n%b\r\n"
         (2, b"", 2, b"HTTP/1.1 200"),
     ],
 )
-def test_how_long_a_connection_stays(version: int, headers: bytes, answers: int, said: bytes) -> None:
-    """A second request is answered where version and headers say that it may come, and the answer says so, too."""
+def test_keep_alive_follows_the_http_version_and_headers(
+    version: int, headers: bytes, answers: int, said: bytes
+) -> None:
+    """A second request is answered if the version and headers allow keep-alive, and the response says so."""
     answer = exchange(HEALTH % (version, headers) + HEALTH % (version, b""))
     assert answer.count(b"HTTP/1.") == answers
     assert said in answer
 
 
 @pytest.mark.req("EVT-MON-015")
-def test_no_body_is_asked_for() -> None:
-    """A client that waits before it sends a body gets its answer instead, and the end of the connection."""
+def test_expect_100_continue_gets_the_response_and_a_close() -> None:
+    """A client that waits before it sends a body gets the final response, and the connection is closed."""
     answer = exchange(HEALTH % (1, b"Expect: 100-continue\r\nContent-Length: 9\r\n"), stays=True)
     assert answer.endswith(b'Connection: close\r\n\r\n{"healthz": {}}')
 
@@ -160,12 +162,12 @@ def test_no_body_is_asked_for() -> None:
 @pytest.mark.parametrize(
     "data", [b"\r\n\r\n", b"nonsense\r\n\r\n", b"\x16\x03\x01", b"GET / HTTP/1.1\r\n", b"x" * 99_999]
 )
-def test_no_request_breaks_it(data: bytes) -> None:
-    """What is no request is answered by 400 or a closed connection."""
+def test_malformed_request_gets_400_or_a_close(data: bytes) -> None:
+    """Input that is not an HTTP request gets the status 400 or a closed connection."""
     assert exchange(data)[:25] in (b"", b"HTTP/1.1 400 Bad Request\r")
 
 
-def test_a_client_that_asks_nothing_has_to_leave(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A connection on which no request comes in time is closed."""
+def test_idle_connection_is_closed_after_the_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A connection is closed if no request arrives in time."""
     monkeypatch.setattr(monitor_http, "TIMEOUT_SECONDS", 0.0)
     assert exchange(b"", stays=True) == b""

@@ -1,4 +1,4 @@
-"""Whatever a client calls its streams, their files can be written, and are found again."""
+"""The files of a stream can be written and found again, whatever the stream's name."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ def _ask(server: VirtualServer, subject: bytes, payload: bytes = b"") -> dict[st
 
 @pytest.mark.req("STR-CFG-001")
 @pytest.mark.parametrize("name", ["s" * 255, "\N{SNOWMAN}" * 85, "a\0b", "a\x01b", '"', "~", "-"], ids=ascii)
-def test_any_name_that_is_allowed_has_a_file(tmp_path: Path, name: str) -> None:
-    """A stream with a name as long, or as odd, as the rules allow keeps its messages over a restart."""
+def test_long_or_unusual_stream_name_survives_a_restart(tmp_path: Path, name: str) -> None:
+    """A stream with the longest or most unusual valid name keeps its messages across a restart."""
     server = VirtualServer(disk=FileDisk(tmp_path))
     config = json.dumps({"name": name, "subjects": ["s"]}).encode()
 
@@ -38,7 +38,7 @@ def test_any_name_that_is_allowed_has_a_file(tmp_path: Path, name: str) -> None:
 
 
 def _looks_at_a_start(directory: Path, streams: int, monkeypatch: pytest.MonkeyPatch) -> int:
-    """Return at how many directories a server looks that starts where so many streams were created and deleted."""
+    """Return how many directories a server visits at startup after ``streams`` streams were created and deleted."""
     server = VirtualServer(disk=FileDisk(directory))
     for number in range(streams):
         name = f"S{number}"
@@ -59,14 +59,14 @@ def _looks_at_a_start(directory: Path, streams: int, monkeypatch: pytest.MonkeyP
 
 
 @pytest.mark.req("STR-DEL-001")
-def test_a_start_looks_once_at_what_deleted_streams_left(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A server that has had many streams starts in a time that grows with their number, and not with its square."""
+def test_startup_is_linear_in_deleted_streams(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The startup time is linear, not quadratic, in the number of deleted streams."""
     few, many = (_looks_at_a_start(tmp_path / str(streams), streams, monkeypatch) for streams in (10, 40))
     assert many <= 4 * few
 
 
-def test_directories_of_deleted_streams_go_with_the_next_start(tmp_path: Path) -> None:
-    """What is empty is removed, and what holds a stream stays."""
+def test_empty_stream_directories_are_removed_at_startup(tmp_path: Path) -> None:
+    """An empty directory is removed, and a directory that holds a stream is kept."""
     (tmp_path / "streams" / "$G" / "gone").mkdir(parents=True)
     kept = tmp_path / "streams" / "$G" / "kept" / "00000001.seg"
     kept.parent.mkdir()

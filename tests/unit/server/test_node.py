@@ -1,4 +1,4 @@
-"""The driver of a broker: what arrives goes in, what comes out is done, and nothing else happens."""
+"""The event loop that drives a broker: it turns input into events, performs the effects, and does nothing else."""
 
 from __future__ import annotations
 
@@ -94,7 +94,7 @@ class Scripted:
         return ""
 
     async def until(self, seen: Callable[[], bool]) -> None:
-        """Wait until what happened makes ``seen`` true; the test's time limit is the only clock."""
+        """Wait until ``seen`` returns true. The only timeout is the test's time limit."""
         while not seen():
             self.happened.clear()
             await self.happened.wait()
@@ -114,7 +114,7 @@ class Harness:
         return await asyncio.open_connection("127.0.0.1", self.port)
 
     async def ping(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
-        """Return once the server has answered all that was sent before."""
+        """Return after the server has answered everything that was sent before."""
         writer.write(b"PING\r\n")
         assert await reader.readexactly(6) == b"PONG\r\n"
 
@@ -142,8 +142,8 @@ def play(tmp_path: Path, scenario: Callable[[Harness], Awaitable[None]], disk: F
     return asyncio.run(main())
 
 
-def test_one_event_a_read(tmp_path: Path) -> None:
-    """A connection is opened, its operations arrive in order, one event for what was read at once, and it is closed."""
+def test_connection_produces_open_receive_and_close_events_in_order(tmp_path: Path) -> None:
+    """The broker sees the open, then one event for each read with its operations in order, then the close."""
 
     async def scenario(harness: Harness) -> None:
         reader, writer = await harness.connect()
@@ -166,8 +166,8 @@ def test_one_event_a_read(tmp_path: Path) -> None:
     }
 
 
-def test_a_violation_closes_one_connection(tmp_path: Path) -> None:
-    """The connection that broke the protocol is closed once, and its neighbour does not notice."""
+def test_protocol_violation_closes_only_the_offending_connection(tmp_path: Path) -> None:
+    """The connection that violated the protocol is closed once, and another connection is unaffected."""
 
     async def scenario(harness: Harness) -> None:
         healthy, broken = await harness.connect(), await harness.connect()
@@ -181,7 +181,7 @@ def test_a_violation_closes_one_connection(tmp_path: Path) -> None:
     assert [event.conn for event in events if isinstance(event, ConnectionClosed)][:1] == [ConnId(2)]
 
 
-def test_a_reset_is_a_closed_connection(tmp_path: Path) -> None:
+def test_tcp_reset_is_reported_as_a_closed_connection(tmp_path: Path) -> None:
     """A peer that resets its connection is reported as closed, like any other."""
 
     async def scenario(harness: Harness) -> None:
@@ -196,7 +196,7 @@ def test_a_reset_is_a_closed_connection(tmp_path: Path) -> None:
 
 
 def test_the_broker_is_woken_at_its_deadline(tmp_path: Path) -> None:
-    """The broker hears of its deadline once it has come, not before, even when a nearer one replaces it."""
+    """The broker is woken no earlier than its deadline, even if an earlier deadline replaces a later one."""
 
     async def scenario(harness: Harness) -> None:
         reader, writer = await harness.connect()
@@ -210,8 +210,8 @@ def test_the_broker_is_woken_at_its_deadline(tmp_path: Path) -> None:
     assert rang >= deadline
 
 
-def test_a_reader_that_does_not_read_is_cut_off(tmp_path: Path) -> None:
-    """A connection for which more than 64 MiB wait is closed as a slow consumer; its neighbour is served."""
+def test_slow_consumer_is_closed_at_max_pending(tmp_path: Path) -> None:
+    """A connection with more than 64 MiB pending is closed as a slow consumer. Other connections are served."""
 
     async def scenario(harness: Harness) -> None:
         healthy, slow = await harness.connect(), await harness.connect()
@@ -225,8 +225,8 @@ def test_a_reader_that_does_not_read_is_cut_off(tmp_path: Path) -> None:
     assert "Slow Consumer (Pending Bytes)" in play(tmp_path, scenario).log_path.read_text()
 
 
-def test_a_reader_that_takes_nothing_is_cut_off(tmp_path: Path) -> None:
-    """A connection that takes nothing of what waits for it within the write deadline is closed as a slow consumer."""
+def test_slow_consumer_is_closed_at_the_write_deadline(tmp_path: Path) -> None:
+    """A connection that reads none of its pending data within the write deadline is closed as a slow consumer."""
 
     async def scenario(harness: Harness) -> None:
         harness.node.limits = Limits(write_deadline=50 * MILLISECOND)
@@ -243,8 +243,8 @@ def synced(events: list[Event]) -> list[int]:
     return [event.ticket for event in events if isinstance(event, DiskSynced)]
 
 
-def test_a_sync_is_reported(tmp_path: Path) -> None:
-    """A sync that the broker asks for comes back with its ticket."""
+def test_finished_sync_is_reported_with_its_ticket(tmp_path: Path) -> None:
+    """A sync that the broker requests is reported with its ticket."""
     disk = FileDisk(tmp_path / "store")
 
     async def scenario(harness: Harness) -> None:
@@ -258,8 +258,8 @@ def test_a_sync_is_reported(tmp_path: Path) -> None:
     disk.close()
 
 
-def test_a_sync_that_fails_is_reported_and_no_later_one(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """The broker hears that the disk failed, and the server goes on; a later sync that succeeds means nothing."""
+def test_no_sync_is_reported_as_done_after_one_has_failed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The broker learns that the disk failed, and the server keeps running. A later successful sync is ignored."""
     disk, finish, ended = FileDisk(tmp_path / "store"), PendingSync.finish, list[bool]()
 
     def fail_first(pending: PendingSync) -> None:
@@ -281,8 +281,8 @@ def test_a_sync_that_fails_is_reported_and_no_later_one(tmp_path: Path, monkeypa
     disk.close()
 
 
-def test_log_lines_are_written(tmp_path: Path) -> None:
-    """What the broker has to say stands in the log, beside what the edge sees."""
+def test_broker_and_connection_log_lines_are_written(tmp_path: Path) -> None:
+    """The log has the broker's lines as well as those of the network layer."""
 
     async def scenario(harness: Harness) -> None:
         reader, writer = await harness.connect()
@@ -295,8 +295,8 @@ def test_log_lines_are_written(tmp_path: Path) -> None:
     assert "cid:1 - Client connection created" in text
 
 
-def test_a_bug_stops_everything(tmp_path: Path) -> None:
-    """After a failed assertion nobody is answered any more, and the failure is reported once."""
+def test_broker_assertion_failure_is_reported_once(tmp_path: Path) -> None:
+    """After a failed assertion, no client is answered, and the failure is reported once."""
 
     async def scenario(harness: Harness) -> None:
         reader, writer = await harness.connect()
@@ -310,8 +310,8 @@ def test_a_bug_stops_everything(tmp_path: Path) -> None:
     assert [str(failure) for failure in harness.failures] == ["a bug in the broker"]
 
 
-def test_what_waits_while_the_disk_syncs_is_synced_together(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Syncs that are asked for while one runs are done by the next one, and are told in their order."""
+def test_syncs_requested_during_a_sync_are_batched(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Syncs requested while another is running share the next sync, and are reported in order."""
     disk, finish, may_end, begun = FileDisk(tmp_path / "store"), PendingSync.finish, threading.Event(), list[bool]()
     has_begun = threading.Event()
 

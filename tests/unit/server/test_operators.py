@@ -1,4 +1,4 @@
-"""Operator mode at the edge: configurations that contradict themselves, files of claims, keys, zones."""
+"""Operator mode in the server: conflicting configurations, JWT directories, keys and time zones."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ VERIFY = LibraryCrypto().signature_matches
 
 
 @pytest.mark.req("CFG-TOP-008")
-def test_the_operator_may_name_the_system_account() -> None:
+def test_system_account_must_match_the_operator_jwt() -> None:
     """The operator's claims may name the system account, and the configuration must not contradict them."""
     assert trusting(PLAIN, VERIFY).system_account == SYSTEM.public
     other = SecurityConfig(system_account=account_key().public)
@@ -70,15 +70,17 @@ def test_the_operator_may_name_the_system_account() -> None:
         ),
     ],
 )
-def test_contradictions_end_the_start(security: SecurityConfig, resolver: ResolverConfig, text: str) -> None:
-    """What cannot be beside operators is refused in nats-server's words."""
+def test_settings_that_conflict_with_operator_mode_fail_startup(
+    security: SecurityConfig, resolver: ResolverConfig, text: str
+) -> None:
+    """A setting that cannot be combined with operators is rejected with nats-server's message."""
     with pytest.raises(StartError, match=text):
         trusting(ServerOptions(security=security, resolver=resolver), VERIFY)
 
 
 @pytest.mark.req("CFG-TOP-008")
-def test_a_url_is_refused_by_name() -> None:
-    """A resolver that refjs does not have is not passed over."""
+def test_url_resolver_is_rejected_as_unsupported() -> None:
+    """A resolver that refjs does not support is not silently ignored."""
     log = Log("")
     with pytest.raises(StartError, match="a URL as the account resolver is not supported by refjs"):
         claim_store(ResolverConfig(kind=ResolverKind.URL, url="http://x"), log)
@@ -91,8 +93,8 @@ def files(directory: Path, kind: ResolverKind = ResolverKind.FULL, **options: ob
 
 
 @pytest.mark.req("CFG-TOP-008")
-def test_a_directory_keeps_tokens_over_a_restart(tmp_path: Path) -> None:
-    """What was saved is there in another store of the same directory, and a preloaded token does not replace it."""
+def test_resolver_directory_keeps_jwts_across_a_restart(tmp_path: Path) -> None:
+    """Another store on the same directory finds a saved JWT, and a preloaded JWT does not replace it."""
     account = account_key()
     first, second = (account_token(account, OPERATOR, name=name) for name in "ab")
     assert files(tmp_path).save(account.public, first) == ""
@@ -102,8 +104,8 @@ def test_a_directory_keeps_tokens_over_a_restart(tmp_path: Path) -> None:
 
 
 @pytest.mark.req("CFG-TOP-008")
-def test_tokens_put_there_by_hand(tmp_path: Path) -> None:
-    """A token is the same however its file was saved, alone or as nsc decorates it; what is none ends nothing."""
+def test_manually_copied_jwt_files_are_read_in_any_encoding(tmp_path: Path) -> None:
+    """A JWT is read however its file was saved, bare or decorated by nsc. An invalid file raises no error."""
     account = account_key()
     token, path = account_token(account, OPERATOR), tmp_path / f"{account.public}.jwt"
     decorated = f"-----BEGIN NATS ACCOUNT JWT-----\n{token}\n------END NATS ACCOUNT JWT------\n"
@@ -116,8 +118,8 @@ def test_tokens_put_there_by_hand(tmp_path: Path) -> None:
 
 
 @pytest.mark.req("CFG-TOP-008")
-def test_a_full_directory_takes_no_more(tmp_path: Path) -> None:
-    """At the limit nothing new is kept, and what is there may change."""
+def test_full_resolver_at_its_limit_rejects_new_accounts(tmp_path: Path) -> None:
+    """At the limit, no new JWT is stored, but existing JWTs can be updated."""
     store, keys = files(tmp_path, limit=2), [account_key().public for _ in range(3)]
     assert [store.save(key, "x") for key in keys] == ["", "", FULL]
     assert store.save(keys[0], "y") == ""
@@ -125,8 +127,8 @@ def test_a_full_directory_takes_no_more(tmp_path: Path) -> None:
 
 
 @pytest.mark.req("CFG-TOP-008")
-def test_a_cache_forgets_the_oldest_and_the_old(tmp_path: Path) -> None:
-    """A cache makes room for what is new, and keeps nothing for longer than it should."""
+def test_cache_resolver_evicts_the_oldest_and_expired_jwts(tmp_path: Path) -> None:
+    """A cache evicts the oldest JWT to make room, and keeps no JWT beyond its TTL."""
     store, keys = files(tmp_path, ResolverKind.CACHE, limit=2, ttl=HOUR), [account_key().public for _ in range(3)]
     for age, key in zip((30, 20, 0), keys, strict=True):
         store.save(key, "x")
@@ -136,16 +138,16 @@ def test_a_cache_forgets_the_oldest_and_the_old(tmp_path: Path) -> None:
     assert (store.load(keys[1]), store.load(keys[2])) == ("", "x")
 
 
-def test_only_accounts_name_files(tmp_path: Path) -> None:
-    """A name that is no account's key reaches no file."""
+def test_account_name_cannot_traverse_out_of_the_jwt_directory(tmp_path: Path) -> None:
+    """A name that is not an account key gives access to no file."""
     (tmp_path / "secret.jwt").write_text("x")
     store = files(tmp_path / "jwt")
     assert store.load("../secret") == ""
 
 
 @pytest.mark.req("PRO-AUT-006")
-def test_a_box_is_opened_by_whom_it_is_for() -> None:
-    """What is sealed for a key is opened by its owner alone, knowing the sender; anything else is no box."""
+def test_xkey_message_is_decrypted_only_by_its_recipient() -> None:
+    """Only the recipient can decrypt a box, and only with the sender's key. Malformed boxes are rejected."""
     ours, theirs, other = ServerKeys(), ServerKeys(), ServerKeys()
     box = ours.seal(b"hello", theirs.xkey)
     assert theirs.unseal(box, ours.xkey) == b"hello"
@@ -156,8 +158,8 @@ def test_a_box_is_opened_by_whom_it_is_for() -> None:
 
 
 @pytest.mark.req("PRO-AUT-004")
-def test_zones_follow_their_calendar() -> None:
-    """A zone is ahead of UTC by what its calendar says; a name that is no zone is told as such."""
+def test_time_zone_offsets_follow_daylight_saving() -> None:
+    """A zone's UTC offset depends on the date. An invalid zone name has no offset."""
     winter, summer = 1_700_000_000 * SECOND, 1_720_000_000 * SECOND
     zones = KnownZones()
     assert [zones.offset("Europe/Berlin", now) for now in (winter, summer)] == [3600, 7200]

@@ -1,4 +1,4 @@
-"""Passwords are checked beside everything else that is done in threads."""
+"""Password checks do not block other work that runs in threads."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from refjs.server.machine.password_pool import PasswordPool
 _CROWD = 200
 
 
-def test_a_crowd_that_logs_in_keeps_no_sync_waiting() -> None:
-    """What the loop's own threads do ends while passwords are still to be checked."""
+def test_burst_of_bcrypt_checks_does_not_block_the_default_executor() -> None:
+    """A job in the loop's default executor finishes while password checks are still queued."""
 
     async def log_in() -> bool:
         pool = PasswordPool()

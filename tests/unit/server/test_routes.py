@@ -1,4 +1,4 @@
-"""Who is taken for a server that can be reached."""
+"""Which incoming route connections are accepted as reachable servers."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ CONFIG = ClusterConfig("C", "127.0.0.1", -1)
 
 
 class Wire:
-    """A transport that remembers what was written."""
+    """A transport that records what is written."""
 
     def __init__(self) -> None:
         self.written = b""
@@ -43,7 +43,7 @@ class Wire:
         self._more.set()
 
     async def hears(self, words: bytes) -> None:
-        """Return when ``words`` were written."""
+        """Return after ``words`` have been written."""
         while words not in self.written:
             self._more.clear()
             await self._more.wait()
@@ -69,7 +69,7 @@ def _fail(error: Exception) -> None:
 
 @asynccontextmanager
 async def _open(log: Log, config: ClusterConfig) -> AsyncIterator[Routes]:
-    """Give the routes of a server that is alone still."""
+    """Yield the routes of a server that has no peers yet."""
     me, clock = ServerId("a"), Clock()
     options = BrokerOptions(server_name="a", server_id="IDA", jetstream=False)
     member = cluster.Node(options, ClusterOptions(me, [me], joins=True), disk=MemoryDisk(), now=clock.now(), seed=1)
@@ -83,9 +83,9 @@ async def _open(log: Log, config: ClusterConfig) -> AsyncIterator[Routes]:
 
 
 def _come(routes: Routes, guest: Hello, *, gone: bool = False) -> Wire:
-    """Let a server come and answer; ``gone`` before it is judged; return what it hears."""
+    """Connect a server that answers the greeting, and return its wire. With ``gone``, it leaves before the check."""
     route, wire = AcceptedRoute(routes), Wire()
-    route.connection_made(wire)  # type: ignore[arg-type] # all that is used of a transport
+    route.connection_made(wire)  # type: ignore[arg-type] # Wire has the methods that are used.
     route.theirs = guest
     if gone:
         route.connection_lost(None)
@@ -94,14 +94,14 @@ def _come(routes: Routes, guest: Hello, *, gone: bool = False) -> Wire:
 
 
 async def _meet(log: Log, *guests: Hello, gone: bool = False) -> tuple[list[str], list[bytes]]:
-    """Let servers come, one after the other; return who is linked then, and what each heard."""
+    """Connect the servers in turn. Return which of them are linked afterwards, and what each received."""
     async with _open(log, CONFIG) as routes:
         reported = [_come(routes, guest, gone=gone).written for guest in guests]
         return [guest.server_id for guest in guests if routes.linked(guest.server_id)], reported
 
 
-def test_a_connection_that_broke_before_it_was_judged_is_no_route(tmp_path: Path) -> None:
-    """Who is gone before the verdict is never taken for reachable, since nobody would take it back."""
+def test_route_that_closes_during_the_handshake_is_not_linked(tmp_path: Path) -> None:
+    """A server that disconnects before it is accepted never counts as reachable, since nothing would undo that."""
     log = Log(str(tmp_path / "log"))
     linked, (reported,) = asyncio.run(_meet(log, Hello("IDB", "b", "C")))
     assert linked == ["IDB"]
@@ -110,8 +110,8 @@ def test_a_connection_that_broke_before_it_was_judged_is_no_route(tmp_path: Path
     log.close()
 
 
-def test_a_second_server_of_one_name_is_told_who_has_it(tmp_path: Path) -> None:
-    """Both servers are named, and what to do; the log has it once, however often it comes; one that is back is none."""
+def test_duplicate_server_name_is_rejected_and_logged_once(tmp_path: Path) -> None:
+    """The error names both servers and the fix, and is logged once. A restarted server is not a duplicate name."""
     log = Log(str(tmp_path / "log"))
     first, second, back = (Hello(f"ID{number}", "b", "C", route=f"h:{number % 2}") for number in range(3))
     linked, reported = asyncio.run(_meet(log, first, second, second, back))
@@ -127,8 +127,8 @@ def test_a_second_server_of_one_name_is_told_who_has_it(tmp_path: Path) -> None:
 
 
 @pytest.mark.req("CFG-RLD-002")
-def test_another_password_holds_for_who_is_connected(tmp_path: Path) -> None:
-    """After a reload who came with what is wrong now has to leave, and who came with what is right stays."""
+def test_reloaded_route_password_applies_to_existing_routes(tmp_path: Path) -> None:
+    """After a reload, a route with a password that is now wrong is closed, and one with the new password stays."""
 
     async def scenario() -> None:
         async with _open(log, CONFIG) as routes:
@@ -148,18 +148,18 @@ def test_another_password_holds_for_who_is_connected(tmp_path: Path) -> None:
 
 
 def _asked(wire: Wire) -> int:
-    """Return how often a server was asked for its interest, as one is that was heard to have another."""
+    """Return how often a server was asked for its interest, which happens if it reports a different interest."""
     reported = [message for each in _heard(wire) if isinstance(each, MessageBatch) for message in each.messages]
     return sum(isinstance(message, InterestRequest) for message in reported)
 
 
 def _heard(wire: Wire) -> list[Operation]:
-    """Return what a server was told behind the greeting."""
+    """Return the operations that a server received after the greeting."""
     return list(RouteParser().feed(wire.written))
 
 
-def test_a_guest_is_heard_once_it_is_let_in(tmp_path: Path) -> None:
-    """What a server says while its password is checked reaches no other part of this one, and changes nothing."""
+def test_route_messages_are_ignored_until_authentication(tmp_path: Path) -> None:
+    """Messages that a server sends while its password is being checked are not passed on and change nothing."""
     before = Hello("IDB", "b", "C", user="u", password="secret")
     after = replace(before, connect_urls=("h:1",))
     said = frames.hello_update(after) + frames.frame(InterestHeartbeat(ServerId("b"), 1, 1))
@@ -169,10 +169,10 @@ def test_a_guest_is_heard_once_it_is_let_in(tmp_path: Path) -> None:
         async with _open(log, replace(CONFIG, user="u", password=password)) as routes:
             (known, first), (guest, second) = [(AcceptedRoute(routes), Wire()) for _ in range(2)]
             for route, wire, saying in ((known, first, b""), (guest, second, said)):
-                route.connection_made(wire)  # type: ignore[arg-type] # all that is used of a transport
+                route.connection_made(wire)  # type: ignore[arg-type] # Wire has the methods that are used.
                 route.data_received(frames.answer(before) + saying)
                 assert (route.joined, route.theirs) == (False, before)
-                assert _asked(first) == 0  # where "b" is known to be
+                assert _asked(first) == 0  # This is the route on which "b" is known.
                 await wire.hears(b"+OK\r\n")
             assert (guest.theirs, _asked(second)) == (before, 0)
             guest.data_received(said)
@@ -184,7 +184,7 @@ def test_a_guest_is_heard_once_it_is_let_in(tmp_path: Path) -> None:
 
 
 class HurriedLoop(asyncio.SelectorEventLoop):
-    """An event loop whose clock a test can put forward."""
+    """An event loop whose clock a test can advance."""
 
     ahead = 0.0
 
@@ -192,21 +192,21 @@ class HurriedLoop(asyncio.SelectorEventLoop):
         return super().time() + self.ahead
 
     async def skip(self, seconds: float) -> None:
-        """Let time pass at once, and all happen that is due then."""
+        """Advance the clock immediately, and run everything that becomes due."""
         self.ahead += seconds
         for _ in range(3):
             await asyncio.sleep(0)
 
 
-def test_a_server_that_does_not_introduce_itself_has_to_leave(tmp_path: Path) -> None:
-    """A connection to the route port is closed where no answer to the greeting comes in five seconds."""
+def test_route_without_a_handshake_is_closed_after_five_seconds(tmp_path: Path) -> None:
+    """A connection to the route port is closed if it does not answer the greeting within five seconds."""
 
     async def scenario() -> None:
         async with _open(log, CONFIG) as routes:
             loop = asyncio.get_running_loop()
             assert isinstance(loop, HurriedLoop)
             route = AcceptedRoute(routes)
-            route.connection_made(Wire())  # type: ignore[arg-type] # all that is used of a transport
+            route.connection_made(Wire())  # type: ignore[arg-type] # Wire has the methods that are used.
             await loop.skip(4.0)
             assert not route.is_over
             await loop.skip(1.5)

@@ -1,4 +1,4 @@
-"""What is loaded when: next to nothing for small things, little until the ports are open, and no more than is used."""
+"""Lazy imports: the server loads little before its ports are open, and loads only the modules that it uses."""
 
 from __future__ import annotations
 
@@ -29,23 +29,23 @@ SERVE: Final = [sys.executable, "-X", "importtime", "-m", "refjs", "serve"]
 ENVIRONMENT: Final = {**os.environ, "PYTHONPATH": str(ROOT)}
 IMPORTED: Final = re.compile(r"import time:.*\|\s*(\S+)")
 IDLE_MODULES: Final = 190
-"""How many modules of refjs an idle server may consist of; today they are 160, of 480."""
+"""The maximum number of refjs modules that an idle server may load. It currently loads 160 of 480."""
 
 
 def imported(log: str) -> list[str]:
-    """Return the modules that were loaded, in this order."""
+    """Return the loaded modules in import order."""
     return IMPORTED.findall(log)
 
 
-def test_a_plain_server_loads_neither_certificates_nor_websocket() -> None:
-    """A server starts without the libraries for TLS and WebSocket, and has them as soon as they are used."""
+def test_plain_server_imports_no_tls_or_websocket_libraries() -> None:
+    """A server starts without the TLS and WebSocket libraries, and loads them when they are first used."""
     program = PROGRAM.format(libraries=LIBRARIES)
     run = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
     assert run.stdout.splitlines() == ["[]", "[]"]
 
 
-def test_the_version_is_told_at_once() -> None:
-    """To tell its version the server loads its command line, and neither configurations nor an event loop."""
+def test_version_flag_imports_only_the_command_line_modules() -> None:
+    """Printing the version loads the command line modules, but neither the configuration nor an event loop."""
     run = subprocess.run([*SERVE, "--version"], capture_output=True, text=True, check=True, env=ENVIRONMENT)
     loaded = imported(run.stderr)
     assert "asyncio" not in loaded
@@ -69,7 +69,7 @@ def test_the_version_is_told_at_once() -> None:
 
 
 def test_ports_open_before_the_server_is_loaded() -> None:
-    """What opens the ports needs no event loop and no broker, and an idle server no streams, clusters and claims."""
+    """Opening the ports loads no event loop or broker. An idle server loads no stream, cluster or claims code."""
     with subprocess.Popen(
         [*SERVE, "-a", "127.0.0.1", "-p", "-1"], stderr=subprocess.PIPE, text=True, env=ENVIRONMENT
     ) as server:
@@ -118,8 +118,8 @@ def test_ports_open_before_the_settings_are_loaded(tmp_path: Path) -> None:
 
 
 @pytest.mark.req("PRO-INF-002")
-def test_a_server_that_signs_nothing_has_an_id_like_any_other() -> None:
-    """Both of its public keys can be read, and no other server has them."""
+def test_random_identity_has_valid_and_unique_public_keys() -> None:
+    """A server that signs nothing still has two valid public keys, which no other server has."""
     first, second = RandomIdentity(), RandomIdentity()
     assert (decode_public(first.public)[0], decode_public(first.xkey)[0]) == (Role.SERVER, Role.CURVE)
     assert len({first.public, first.xkey, second.public, second.xkey}) == 4

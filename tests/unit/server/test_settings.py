@@ -1,4 +1,4 @@
-"""What a configuration means: no file crashes the reading, and what it says stands in the options."""
+"""The meaning of configuration files: settings become options, and no file crashes the reader."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ from tests.support.conf_blocks import BLOCKS
 
 
 def read(path: Path, text: str) -> ServerOptions:
-    """Return what a text says, but for its own name and digest."""
+    """Return the options that ``text`` gives, without the file's name and digest."""
     path.write_text(text)
     return replace(read_config(str(path)), config_file="", config_digest="")
 
@@ -153,14 +153,14 @@ SAID = [
 @pytest.mark.req("CFG-TOP-001", "CFG-TOP-002", "CFG-TOP-003", "CFG-TOP-008", "CFG-TOP-009", "CFG-JS-001", "CFG-JS-002")
 @pytest.mark.req("CFG-GRM-006", "CFG-WS-001", "CFG-LEAF-001", "CFG-CLS-001")
 @pytest.mark.parametrize(("text", "expected"), SAID)
-def test_what_is_said(tmp_path: Path, text: str, expected: ServerOptions) -> None:
-    """A key sets its option, by any of its names and in any case, and nothing else."""
+def test_each_config_key_sets_its_option(tmp_path: Path, text: str, expected: ServerOptions) -> None:
+    """A key sets its option and nothing else, under any of its aliases and in any letter case."""
     assert read(tmp_path / "f", text) == expected
 
 
 @pytest.mark.req("CFG-TOP-004", "CFG-TOP-005", "CFG-TOP-006", "CFG-TOP-007", "CFG-JS-003")
-def test_accounts(tmp_path: Path) -> None:
-    """All that can be said of accounts stands in their records."""
+def test_account_settings_are_parsed_into_account_configs(tmp_path: Path) -> None:
+    """Every account setting appears in the account's record."""
     first = AccountConfig(
         "A",
         users=(UserConfig("a", "x", connection_types=frozenset((ConnectionType.STANDARD, ConnectionType.WEBSOCKET))),),
@@ -201,15 +201,15 @@ def test_accounts(tmp_path: Path) -> None:
         ("{ allow_responses: false }", Permissions()),
     ],
 )
-def test_permissions(tmp_path: Path, text: str, expected: Permissions) -> None:
-    """Permissions are a subject, a list, or what is allowed and denied."""
+def test_permissions_are_parsed_in_every_form(tmp_path: Path, text: str, expected: Permissions) -> None:
+    """Permissions can be a subject, a list, or a block with ``allow`` and ``deny``."""
     read_options = read(tmp_path / "f", f"authorization {{ users: [ {{ user: a, permissions: {text} }} ] }}")
     assert read_options.security.users[0].permissions == expected
 
 
 @pytest.mark.req("CFG-GRM-008")
-def test_all_mistakes_together(tmp_path: Path) -> None:
-    """All mistakes of a file are told, a line each, in the order of their places."""
+def test_all_config_errors_are_reported_in_file_order(tmp_path: Path) -> None:
+    """All errors in a file are reported, one per line, in the order of their locations."""
     path = tmp_path / "f"
     path.write_text("port: x\nfoo: 1\ntls { bar: 1 }\nserver_name: 'a b'\n")
     with pytest.raises(ConfigError) as refused:
@@ -231,8 +231,10 @@ def test_all_mistakes_together(tmp_path: Path) -> None:
         ("port: 4222\n", "utf-32-le", "Parse error on line 1", "is saved as UTF-32: save it as UTF-8"),
     ],
 )
-def test_a_strange_encoding_is_named(tmp_path: Path, text: str, encoding: str, complaint: str, cause: str) -> None:
-    """What nats-server stumbles over in a file of another encoding is refused, and the encoding named as its cause."""
+def test_wrong_file_encoding_is_named_in_the_error(
+    tmp_path: Path, text: str, encoding: str, complaint: str, cause: str
+) -> None:
+    """A file whose encoding makes nats-server fail is rejected, and the error names the encoding as the cause."""
     path = tmp_path / "f"
     path.write_bytes(text.encode(encoding))
     with pytest.raises(ConfigError) as refused:
@@ -266,8 +268,8 @@ _WITH_RC4 = (
         (_WITH_RC4, "TLS_RSA_WITH_RC4_128_SHA"),
     ],
 )
-def test_what_refjs_does_not_serve(tmp_path: Path, text: str, name: str) -> None:
-    """A server starts without what refjs does not serve, and names it with its place; a strict one does not start."""
+def test_unsupported_setting_is_reported_and_fatal_with_strict(tmp_path: Path, text: str, name: str) -> None:
+    """An unsupported setting is reported with its location and ignored. With ``--strict``, it prevents startup."""
     path = tmp_path / "f"
     path.write_text(text)
     options = read_config(str(path))
@@ -280,8 +282,8 @@ def test_what_refjs_does_not_serve(tmp_path: Path, text: str, name: str) -> None
     )
 
 
-def test_a_hub_behind_a_proxy_is_not_sought(tmp_path: Path) -> None:
-    """A hub that shall be reached through a proxy is not gone to by another way."""
+def test_leaf_remote_with_a_proxy_is_disabled(tmp_path: Path) -> None:
+    """The server does not connect directly to a hub that is configured to be reached through a proxy."""
     path = tmp_path / "f"
     path.write_text('leafnodes { remotes: [{url: "ws://h", proxy { url: "http://p" }}, {url: "ws://h2"}] }')
     leafnodes = read_config(str(path)).leafnodes
@@ -299,8 +301,8 @@ def test_a_hub_behind_a_proxy_is_not_sought(tmp_path: Path) -> None:
         "tls { ca_certs_match: [a] }",
     ],
 )
-def test_what_would_open_a_door_is_refused(tmp_path: Path, text: str) -> None:
-    """A setting that keeps clients out, and that refjs cannot obey, is refused by name."""
+def test_unsupported_security_setting_is_rejected(tmp_path: Path, text: str) -> None:
+    """A setting that restricts access, and that refjs cannot enforce, is rejected by name."""
     path = tmp_path / "f"
     path.write_text(text)
     with pytest.raises(ConfigError, match="is not supported by refjs"):
@@ -321,8 +323,8 @@ _CLUSTER = "server_name: n\ncluster { name: c, port: 1 }"
         ("will_extend", f"{_CLUSTER}\n{_HUB % '$G'}", ""),
     ],
 )
-def test_a_jetstream_that_shall_be_extended(tmp_path: Path, hint: str, more: str, refusal: str) -> None:
-    """A hint is read where it can mean something."""
+def test_extension_hint_is_validated_only_where_it_applies(tmp_path: Path, hint: str, more: str, refusal: str) -> None:
+    """``extension_hint`` is checked only in configurations in which it can have an effect."""
     path = tmp_path / "f"
     path.write_text(f"jetstream {{ extension_hint: {hint} }}\n{more}\n")
     options = read_config(str(path))
@@ -345,8 +347,8 @@ def test_a_jetstream_that_shall_be_extended(tmp_path: Path, hint: str, more: str
         ("a b", 'invalid domain name: derived "$JS.a b.API.>" is not a valid subject'),
     ],
 )
-def test_names_of_domains(tmp_path: Path, domain: str, refusal: str) -> None:
-    """A domain is a token of its own behind $JS, whose others have a meaning already."""
+def test_invalid_or_reserved_domain_name_is_rejected(tmp_path: Path, domain: str, refusal: str) -> None:
+    """A domain must be a single token after ``$JS``, and must differ from the tokens that are reserved there."""
     path = tmp_path / "f"
     path.write_text(f'jetstream {{ domain: "{domain}" }}')
     verdict = parse(["-t", "-c", str(path)])
@@ -354,8 +356,8 @@ def test_names_of_domains(tmp_path: Path, domain: str, refusal: str) -> None:
 
 
 @pytest.mark.req("CLU-DOM-003")
-def test_one_jetstream_of_two(tmp_path: Path) -> None:
-    """A server whose JetStream shall be one with its hub's starts with one of its own, and says so."""
+def test_will_extend_hint_is_reported_as_unsupported(tmp_path: Path) -> None:
+    """A server that should extend its hub's JetStream starts with its own JetStream, and reports that."""
     path = tmp_path / "f"
     path.write_text(f"jetstream {{ extension_hint: will_extend }}\n{_HUB % '$SYS'}\n")
     assert [each.name for each in read_config(str(path)).not_served] == ["extension_hint: will_extend"]
@@ -383,8 +385,8 @@ values = st.recursive(
 @settings(max_examples=300)
 @given(fields=st.dictionaries(st.sampled_from(KEYS), values, min_size=1, max_size=4))
 @pytest.mark.long
-def test_no_file_crashes(fields: dict[str, str]) -> None:
-    """Any value of any key is understood or complained about, alone and together with others."""
+def test_arbitrary_values_do_not_crash_the_config_reader(fields: dict[str, str]) -> None:
+    """Any value of any key is accepted or gives a configuration error, alone or together with other keys."""
     with tempfile.TemporaryDirectory() as home:
         path = Path(home) / "f"
         path.write_text("".join(f"{key}: {value}\n" for key, value in fields.items()))
@@ -398,8 +400,8 @@ def test_no_file_crashes(fields: dict[str, str]) -> None:
 
 
 @pytest.mark.req("CFG-CLI-006")
-def test_where_jetstream_keeps_its_files(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Files are below ``jetstream`` in the directory that is named, or in one for all that is temporary."""
+def test_jetstream_dir_is_under_store_dir_or_the_temp_directory(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Files are kept in ``jetstream`` under the configured directory, or under the temporary directory."""
     assert ServerOptions(store_dir="/d").jetstream_dir == Path("/d/jetstream")
     monkeypatch.setenv("TMPDIR", "/elsewhere")
     assert ServerOptions().jetstream_dir == Path("/elsewhere/nats/jetstream")
@@ -407,8 +409,8 @@ def test_where_jetstream_keeps_its_files(monkeypatch: pytest.MonkeyPatch) -> Non
     assert ServerOptions().jetstream_dir == Path("/tmp/nats/jetstream")
 
 
-def test_changes_of_flags(tmp_path: Path) -> None:
-    """Flags stand above the file, and what they do not say stays as the file says."""
+def test_flags_override_the_config_file(tmp_path: Path) -> None:
+    """Flags take precedence over the file, and settings without a flag keep the file's value."""
     path = tmp_path / "f"
     path.write_text("port: 5\ndebug: true\nauthorization { token: t }\nmax_payload: 9\n")
     verdict = parse(["-c", str(path), "-p", "6", "-D=false", "--user", "u", "--pass", "p"])
@@ -419,8 +421,8 @@ def test_changes_of_flags(tmp_path: Path) -> None:
 
 
 @pytest.mark.req("CFG-CLI-003", "CFG-CLI-011", "CFG-CLI-014")
-def test_testing_a_file(tmp_path: Path) -> None:
-    """With -t a file is checked as at a start, and what is not served is said before it is called valid."""
+def test_config_check_reports_startup_errors_and_unsupported_settings(tmp_path: Path) -> None:
+    """``-t`` checks a file as startup does, and lists unsupported settings before it reports the file as valid."""
     path = tmp_path / "f"
     path.write_text("mqtt { port: 1 }\nprof_port: 1\n")
     verdict = parse(["-t", "-c", str(path), "--profile", "1"])
@@ -449,7 +451,9 @@ def test_testing_a_file(tmp_path: Path) -> None:
         ("max_payload: 100, max_pending: 10", 1, "max_payload (100) cannot be higher than max_pending (10)"),
     ],
 )
-def test_testing_a_reload(tmp_path: Path, text: str, code: int, said: str) -> None:
+def test_reload_check_exit_code_shows_whether_a_restart_is_needed(
+    tmp_path: Path, text: str, code: int, said: str
+) -> None:
     """With -t and --test_reload the exit code tells whether another file could be reloaded, or needs a restart."""
     now, new = tmp_path / "now", tmp_path / "new"
     now.write_text("port: 4222\n")
@@ -464,8 +468,8 @@ def test_testing_a_reload(tmp_path: Path, text: str, code: int, said: str) -> No
 
 
 @pytest.mark.req("CFG-CLI-011")
-def test_one_store(tmp_path: Path) -> None:
-    """The directory of JetStream is named once: in the file or on the command line."""
+def test_store_dir_in_both_file_and_flag_is_rejected(tmp_path: Path) -> None:
+    """The store directory may be set in the file or on the command line, but not in both."""
     path = tmp_path / "f"
     path.write_text("jetstream {\n  store_dir: a\n}\n")
     refused = parse(["-c", str(path), "-sd", "b"])
@@ -473,8 +477,8 @@ def test_one_store(tmp_path: Path) -> None:
 
 
 @pytest.mark.req("CFG-RLD-002")
-def test_what_is_read_again_is_made_of_the_records_in_force(tmp_path: Path) -> None:
-    """Accounts and users that are as before are the same objects, and all is equal to what the file says."""
+def test_reload_reuses_unchanged_account_and_user_objects(tmp_path: Path) -> None:
+    """Unchanged accounts and users are the same objects as before, and the result equals the new file's options."""
     text = "accounts { A { users: [{user: a, password: a}] }, B { users: [{user: b, password: b}, {user: c%s}] } }"
     old, new = (read(tmp_path / "server.conf", text % f", password: {password}") for password in "cd")
 
@@ -503,7 +507,7 @@ def test_what_is_read_again_is_made_of_the_records_in_force(tmp_path: Path) -> N
         ("resolver {{ type: full, dir: d, {} }}", 'interval: "-1s"'),
     ],
 )
-def test_if_a_duration_is_not_positive_then_the_default_applies(tmp_path: Path, frame: str, setting: str) -> None:
+def test_non_positive_duration_uses_the_default(tmp_path: Path, frame: str, setting: str) -> None:
     """A timeout of 0 does not expire at once, and a negative interval does not repeat without a pause."""
     path = tmp_path / "a.conf"
     assert read(path, "port: 1\n" + frame.format(setting)) == read(path, "port: 1\n" + frame.format(""))
@@ -518,19 +522,19 @@ def test_if_a_duration_is_not_positive_then_the_default_applies(tmp_path: Path, 
         "accounts { A { msg_trace { sampling: 5 } } }",
     ],
 )
-def test_if_nats_server_only_warns_then_the_file_is_accepted(tmp_path: Path, text: str) -> None:
+def test_file_that_nats_server_only_warns_about_is_accepted(tmp_path: Path, text: str) -> None:
     """A warning does not prevent the start."""
     assert read(tmp_path / "a.conf", text).config_warnings
 
 
-def test_if_max_closed_clients_is_negative_then_the_server_starts(tmp_path: Path) -> None:
+def test_server_starts_with_negative_max_closed_clients(tmp_path: Path) -> None:
     """A negative number keeps no closed connections."""
     with InProcessServer(read(tmp_path / "a.conf", 'listen: "127.0.0.1:-1", max_closed_clients: -1')) as server:
         assert server.port
 
 
 @pytest.mark.req("CFG-LEAF-001")
-def test_if_a_remote_omits_dial_timeout_then_the_block_sets_it(tmp_path: Path) -> None:
+def test_remote_inherits_dial_timeout_from_the_leafnodes_block(tmp_path: Path) -> None:
     """A remote's own ``dial_timeout`` overrides the block's."""
     text = 'leafnodes { dial_timeout: "5s", remotes: [{url: "nats://a"}, {url: "nats://b", dial_timeout: "7s"}] }'
     config = read(tmp_path / "a.conf", text).leafnodes
@@ -539,7 +543,7 @@ def test_if_a_remote_omits_dial_timeout_then_the_block_sets_it(tmp_path: Path) -
 
 
 @pytest.mark.req("CFG-LEAF-001")
-def test_if_a_credentials_path_has_a_tilde_or_variable_then_it_is_expanded(
+def test_tilde_and_variables_are_expanded_in_a_credentials_path(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """A path such as ``~/.nkeys/user.creds`` names a file in the home directory."""

@@ -1,4 +1,4 @@
-"""Readers that do not keep up: who is cut off, when, with which words, and what it costs the others."""
+"""Slow consumers: when they are disconnected, what is logged, and how they affect other clients."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.req("PRO-LIV-002")
 
 
 def reader(serving: Serving) -> socket.socket:
-    """Return a subscriber to everything with as small a buffer as there is, which reads nothing yet."""
+    """Return a subscriber to all subjects that has the smallest receive buffer and does not read yet."""
     connection = socket.socket()
     connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, SMALL_BUFFER)
     connection.settimeout(TIMEOUT_SECONDS)
@@ -52,7 +52,7 @@ def publish(connection: socket.socket, size: int) -> None:
 
 
 def reasons(serving: Serving) -> list[str]:
-    """Return why connections ended, the first one first."""
+    """Return the reasons for which connections were closed, oldest first."""
     return serving.call(lambda: [gone.reason for gone in serving.server.broker.clients.closed.all()])
 
 
@@ -64,8 +64,8 @@ def await_end(serving: Serving, reason: str) -> None:
 
 
 @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
-def test_much_at_once_is_no_slow_reader(loop: str) -> None:
-    """A reader that reads gets all of what one turn brings, be it more than ``max_pending``."""
+def test_burst_above_max_pending_reaches_a_fast_reader(loop: str) -> None:
+    """A client that keeps reading gets all the output of one turn, even if that exceeds ``max_pending``."""
     limits, copies, size = Limits(max_pending=MEGABYTE), 20, MEGABYTE // 2
     with Serving(ServerOptions(limits=limits), loop=loop) as serving, writer(serving) as fast, writer(serving) as other:
         fast.sendall(b"".join(b"SUB big %d\r\n" % sid for sid in range(copies)) + b"PING\r\n")
@@ -79,8 +79,8 @@ def test_much_at_once_is_no_slow_reader(loop: str) -> None:
 
 
 @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
-def test_too_much_waits(loop: str) -> None:
-    """A reader for which more than ``max_pending`` wait is cut off and counted; who wrote and others notice nothing."""
+def test_reader_is_closed_when_max_pending_is_exceeded(loop: str) -> None:
+    """A reader with more than ``max_pending`` bytes pending is closed and counted. The publisher is unaffected."""
     limits = Limits(max_pending=2 * MEGABYTE)
     with Serving(ServerOptions(limits=limits), loop=loop) as serving, reader(serving), writer(serving) as other:
         for _ in range(24):
@@ -94,8 +94,8 @@ def test_too_much_waits(loop: str) -> None:
 
 
 @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
-def test_what_waited_is_let_go(loop: str) -> None:
-    """The memory that held what a reader did not take is free once the reader is cut off."""
+def test_closing_a_slow_consumer_frees_its_buffer(loop: str) -> None:
+    """The memory for a reader's pending data is freed when the reader is disconnected."""
     limits = Limits(max_pending=30 * MEGABYTE)
     with Serving(ServerOptions(limits=limits), loop=loop) as serving, reader(serving), writer(serving) as other:
         publish(other, MEGABYTE)
@@ -116,8 +116,8 @@ def test_what_waited_is_let_go(loop: str) -> None:
 
 @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
 @pytest.mark.parametrize("reads", [False, True])
-def test_the_write_deadline(loop: str, *, reads: bool) -> None:
-    """What waits must all be taken within the write deadline; to take a little of it is not enough."""
+def test_reader_is_closed_when_the_write_deadline_passes(loop: str, *, reads: bool) -> None:
+    """All pending data must be read within the write deadline. Reading a small part of it is not enough."""
     limits = Limits(write_deadline=150 * MILLISECOND, max_pending=100 * MEGABYTE)
     with Serving(ServerOptions(limits=limits), loop=loop) as serving, reader(serving) as slow, writer(serving) as other:
         for _ in range(20):
@@ -131,8 +131,8 @@ def test_the_write_deadline(loop: str, *, reads: bool) -> None:
         publish(other, 1)
 
 
-def test_a_reader_that_catches_up_stays() -> None:
-    """A reader that takes what waited within the deadline is not cut off, however often that happens."""
+def test_reader_that_catches_up_stays_connected() -> None:
+    """A reader that drains its pending data within the deadline is not closed, however often it falls behind."""
     limits = Limits(write_deadline=2 * SECOND)
     with Serving(ServerOptions(limits=limits)) as serving, reader(serving) as slow, writer(serving) as other:
         for _ in range(5):
@@ -141,8 +141,8 @@ def test_a_reader_that_catches_up_stays() -> None:
         assert reasons(serving) == []
 
 
-def test_whoever_writes_too_fast_is_held_back() -> None:
-    """Near ``max_pending`` the producer waits a moment, and it is counted; unless that is switched off."""
+def test_fast_producer_is_stalled_unless_disabled() -> None:
+    """Near ``max_pending``, the producer is stalled briefly and the stall is logged, unless that is disabled."""
     limits = Limits(max_pending=8 * MEGABYTE)
     for no_stall in (False, True):
         options = ServerOptions(limits=limits, no_fast_producer_stall=no_stall)
@@ -152,8 +152,8 @@ def test_whoever_writes_too_fast_is_held_back() -> None:
             assert ("Timed out of fast producer stall (2ms)" in serving.log) is not no_stall
 
 
-def test_a_browser_that_does_not_read() -> None:
-    """A WebSocket is measured by what it has to write: compressed, and in frames."""
+def test_slow_websocket_client_is_closed_at_the_write_deadline() -> None:
+    """The pending data of a WebSocket is measured as it is written: compressed and framed."""
     limits = Limits(write_deadline=150 * MILLISECOND)
     websocket = WebSocketConfig(host=HOST, port=-1)
     options = ServerOptions(limits=limits, websocket=websocket)
@@ -163,6 +163,6 @@ def test_a_browser_that_does_not_read() -> None:
         slow.sendall(request())
         wait_for_log(serving, "wid:2 - Client connection created")
         slow.sendall(frame(BINARY, HELLO + b"SUB big 1\r\n"))
-        for _ in range(24):  # more than the sockets hold, and less than may wait
+        for _ in range(24):  # More than the socket buffers hold, and less than max_pending.
             publish(other, MEGABYTE)
         await_end(serving, "Slow Consumer (Write Deadline)")

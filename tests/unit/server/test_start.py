@@ -1,4 +1,4 @@
-"""The first moments of a server: which ports are open when, and what signals do meanwhile."""
+"""Server startup: the order in which ports open, and the effect of signals during startup."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def free_ports(count: int) -> list[int]:
 
 
 def connect(server: RefjsServer) -> socket.socket:
-    """Return a connection, made as soon as the server lets one be made."""
+    """Return a connection, made as soon as the server's port accepts one."""
     while True:
         assert server.running, server.log
         try:
@@ -35,7 +35,7 @@ def connect(server: RefjsServer) -> socket.socket:
 
 @contextmanager
 def launched(*args: str, config: str = "") -> Iterator[RefjsServer]:
-    """Give a server that has only been launched."""
+    """Yield a server that has been launched but may not be ready."""
     [port] = free_ports(1)
     server = RefjsServer(*args, config=config, port=port)
     server.launch()
@@ -47,16 +47,16 @@ def launched(*args: str, config: str = "") -> Iterator[RefjsServer]:
 
 @pytest.mark.req("CFG-CLI-008")
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_a_server_that_loads_ends_cleanly(number: signal.Signals) -> None:
-    """INT and TERM end a server with exit code 0 as soon as its port is open, long before it serves."""
+def test_sigint_or_sigterm_during_startup_exits_zero(number: signal.Signals) -> None:
+    """INT and TERM stop a server with exit code 0 as soon as its port is open, long before it is ready."""
     with launched() as server, connect(server):
         assert server.stop(number) == 0
         assert "Traceback" not in server.log
 
 
 @pytest.mark.req("CFG-CLI-008")
-def test_other_signals_wait() -> None:
-    """HUP, sent to a server that only loads, is obeyed when the server is ready."""
+def test_sighup_during_startup_is_handled_once_ready() -> None:
+    """A HUP that arrives during startup is handled when the server is ready."""
     with launched() as server, connect(server):
         server.send_signal(signal.SIGHUP)
         assert server.wait_for_log("Failed to reload server configuration")
@@ -65,7 +65,7 @@ def test_other_signals_wait() -> None:
 
 @pytest.mark.req("CFG-CLI-015")
 def test_the_port_for_clients_opens_last() -> None:
-    """A client that got in finds every other listener open, and is greeted."""
+    """A client that has connected finds every other listener open, and receives INFO."""
     others = free_ports(4)
     monitor, websocket, leafnodes, cluster = others
     config = f"""

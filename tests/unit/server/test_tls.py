@@ -1,4 +1,4 @@
-"""TLS for clients: when the handshake comes, who gets through it, and what is said where it fails."""
+"""TLS for clients: when the handshake happens, which clients pass it, and how failures are reported."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ pytestmark = pytest.mark.req("PRO-AUT-012", "CFG-TOP-010")
 
 
 class Site:
-    """An authority with a server and a client certificate, and another authority's client."""
+    """A certificate authority with a server and a client certificate, and a client of another authority."""
 
     def __init__(self, directory: Path) -> None:
         self._open: list[ssl.SSLSocket] = []
@@ -56,7 +56,7 @@ class Site:
         )
 
     def secure(self, plain: socket.socket, pair: Pair | None = None, name: str = "localhost") -> ssl.SSLSocket:
-        """Shake hands as a client that trusts the authority, and shows ``pair`` where it is given."""
+        """Perform the handshake as a client that trusts the authority, and present ``pair`` if it is given."""
         context = ssl.create_default_context(cafile=self.authority.ca_file)
         if pair is not None:
             context.load_cert_chain(pair.cert_file, pair.key_file)
@@ -65,7 +65,7 @@ class Site:
         return connection
 
     def close(self) -> None:
-        """Close every connection that was secured."""
+        """Close every TLS connection."""
         for connection in self._open:
             connection.close()
         self._open.clear()
@@ -92,7 +92,7 @@ def options(config: TlsConfig, *, allow_non_tls: bool = False) -> ServerOptions:
 
 
 def line(connection: socket.socket) -> bytes:
-    """Return the next line; what there is where the connection ends before."""
+    """Return the next line, or the partial line if the connection closes first."""
     data = b""
     while not data.endswith(b"\r\n") and (more := connection.recv(1)):
         data += more
@@ -112,13 +112,13 @@ def flags(said: dict[str, Any]) -> set[str]:
 
 
 def talk(connection: socket.socket) -> None:
-    """Show that the connection is one to a server of NATS."""
+    """Check that the connection answers a PING."""
     connection.sendall(HELLO)
     assert line(connection) == b"PONG\r\n"
 
 
-def test_the_handshake_follows_the_greeting(site: Site, loop: str) -> None:
-    """A client reads INFO in plain, learns that TLS is required, shakes hands and is served."""
+def test_tls_handshake_follows_plaintext_info(site: Site, loop: str) -> None:
+    """A client reads INFO in plaintext, learns that TLS is required, performs the handshake and is served."""
     with Serving(options(site.config), loop=loop) as serving, serving.dial() as plain:
         assert flags(info(plain)) == {"tls_required"}
         with site.secure(plain) as connection:
@@ -128,8 +128,8 @@ def test_the_handshake_follows_the_greeting(site: Site, loop: str) -> None:
         assert "[INF] TLS required for client connections" in serving.log
 
 
-def test_what_is_large_goes_through_both_ways(site: Site, loop: str) -> None:
-    """A message of a megabyte arrives as it was sent, behind TLS."""
+def test_large_message_round_trips_over_tls(site: Site, loop: str) -> None:
+    """A message of one megabyte arrives unchanged over TLS."""
     body = bytes(range(256)) * 4000
     with Serving(options(site.config), loop=loop) as serving, serving.dial() as plain:
         info(plain)
@@ -145,8 +145,8 @@ def test_what_is_large_goes_through_both_ways(site: Site, loop: str) -> None:
 
 
 @pytest.mark.req("PRO-CON-013")
-def test_a_client_that_goes_on_in_plain_is_closed(site: Site, loop: str) -> None:
-    """Plain data where a handshake is due closes the connection without a word."""
+def test_plaintext_instead_of_a_handshake_closes_the_connection(site: Site, loop: str) -> None:
+    """Plaintext in place of a handshake closes the connection without a response."""
     with Serving(options(site.config), loop=loop) as serving, serving.dial() as plain:
         info(plain)
         plain.sendall(HELLO)
@@ -156,8 +156,8 @@ def test_a_client_that_goes_on_in_plain_is_closed(site: Site, loop: str) -> None
 
 
 @pytest.mark.req("PRO-CON-013")
-def test_a_handshake_has_its_time(site: Site, loop: str) -> None:
-    """A handshake that is not done within the timeout ends the connection."""
+def test_handshake_timeout_closes_the_connection(site: Site, loop: str) -> None:
+    """The connection is closed if the handshake does not finish within the timeout."""
     with (
         Serving(options(replace(site.config, timeout=50 * MILLISECOND)), loop=loop) as serving,
         serving.dial() as plain,
@@ -170,8 +170,8 @@ def test_a_handshake_has_its_time(site: Site, loop: str) -> None:
         wait_for_log(serving, f"TLS handshake error: read tcp {HOST}:{serving.port}->{host}:{port}: i/o timeout")
 
 
-def test_a_client_that_leaves_in_the_handshake_harms_nobody(site: Site, loop: str) -> None:
-    """A socket that is dropped before or in the handshake is noted, and the next client is served."""
+def test_disconnect_during_the_handshake_does_not_affect_others(site: Site, loop: str) -> None:
+    """A socket that closes before or during the handshake is logged, and the next client is served."""
     with Serving(options(site.config), loop=loop) as serving:
         for sent in (b"", b"\x16\x03\x01\x02"):
             with serving.dial() as plain:
@@ -184,8 +184,8 @@ def test_a_client_that_leaves_in_the_handshake_harms_nobody(site: Site, loop: st
             talk(site.secure(plain))
 
 
-def test_verify_asks_for_a_certificate(site: Site, loop: str) -> None:
-    """With ``verify`` a client needs a certificate of the authority, which INFO says."""
+def test_verify_requires_a_trusted_client_certificate(site: Site, loop: str) -> None:
+    """With ``verify``, a client needs a certificate from the authority, and INFO announces that."""
     with Serving(options(replace(site.config, verify=True)), loop=loop) as serving:
         with serving.dial() as plain:
             assert flags(info(plain)) == {"tls_required", "tls_verify"}
@@ -193,14 +193,14 @@ def test_verify_asks_for_a_certificate(site: Site, loop: str) -> None:
         for pair, words in ((None, "client didn't provide a certificate"), (site.stranger, "unknown authority")):
             with serving.dial() as plain:
                 info(plain)
-                connection = site.secure(plain, pair)  # with TLS 1.3 the client is done before the server has looked
+                connection = site.secure(plain, pair)  # In TLS 1.3, the client finishes before the server checks.
                 with pytest.raises(ssl.SSLError, match="ALERT"):
                     connection.recv(1)
             wait_for_log(serving, words)
 
 
 @pytest.mark.req("PRO-AUT-005")
-def test_the_broker_learns_whose_certificate_it_is(site: Site) -> None:
+def test_client_certificate_identity_reaches_the_broker(site: Site) -> None:
     """The subject (RFC 4514), e-mail addresses, DNS names and URIs of the verified certificate reach the broker."""
 
     def state(serving: Serving) -> TlsState | None:
@@ -227,8 +227,8 @@ def test_the_broker_learns_whose_certificate_it_is(site: Site) -> None:
                 assert len(tls.certificates) == 1
 
 
-def test_pinned_certificates(site: Site) -> None:
-    """Where certificates are pinned, another one of the same authority is refused after the handshake."""
+def test_unpinned_certificate_is_rejected(site: Site) -> None:
+    """If certificates are pinned, another certificate from the same authority is rejected after the handshake."""
     other = site.authority.client("unpinned")
     with Serving(options(replace(site.config, verify=True, pinned_certs=frozenset((site.client.pin,))))) as serving:
         with serving.dial() as plain:
@@ -242,19 +242,19 @@ def test_pinned_certificates(site: Site) -> None:
         wait_for_log(serving, "TLS handshake error: certificate not pinned")
 
 
-def test_handshake_first(site: Site, loop: str) -> None:
-    """With ``handshake_first`` INFO comes behind TLS only, and the log warns those who do not expect it."""
+def test_handshake_first_sends_info_only_over_tls(site: Site, loop: str) -> None:
+    """With ``handshake_first``, INFO is sent only over TLS, and the log warns about clients that expect it first."""
     with Serving(options(replace(site.config, handshake_first=True, timeout=200 * MILLISECOND)), loop=loop) as serving:
         with serving.dial() as plain, site.secure(plain) as connection:
             assert flags(info(connection)) == {"tls_required"}
             talk(connection)
         with serving.dial() as plain:
-            assert line(plain) == b""  # who waits for INFO waits in vain
+            assert line(plain) == b""  # A client that waits for INFO gets nothing.
         assert '[WRN] Clients that are not using "TLS Handshake First" option will fail to connect' in serving.log
 
 
-def test_handshake_first_gives_way(site: Site, loop: str) -> None:
-    """After the time of ``handshake_first`` INFO is sent in plain to a client that waits for it."""
+def test_handshake_first_falls_back_to_plaintext_info(site: Site, loop: str) -> None:
+    """After the fallback delay of ``handshake_first``, a waiting client gets INFO in plaintext."""
     config = options(replace(site.config, handshake_first=True, handshake_first_fallback=100 * MILLISECOND))
     with Serving(config, loop=loop) as serving:
         with serving.dial() as plain, site.secure(plain) as connection:
@@ -269,7 +269,7 @@ def test_handshake_first_gives_way(site: Site, loop: str) -> None:
             assert line(plain) == b""
 
 
-def test_allow_non_tls(site: Site, loop: str) -> None:
+def test_allow_non_tls_accepts_tls_and_plaintext_clients(site: Site, loop: str) -> None:
     """With ``allow_non_tls`` INFO offers TLS, and the client's first byte decides."""
     with Serving(options(site.config, allow_non_tls=True), loop=loop) as serving:
         with serving.dial() as plain:
@@ -282,8 +282,8 @@ def test_allow_non_tls(site: Site, loop: str) -> None:
         assert "[INF] TLS available for client connections" in serving.log
 
 
-def test_handshakes_a_second(site: Site) -> None:
-    """Above the rate a connection is closed before INFO, and the operator is told how many were."""
+def test_connections_above_the_tls_rate_limit_are_closed(site: Site) -> None:
+    """Connections above the rate limit are closed before INFO, and their number is logged."""
     with Serving(options(replace(site.config, connection_rate_limit=2))) as serving, ExitStack() as stack:
         first = [line(stack.enter_context(serving.dial())) for _ in range(5)]
         assert [text.startswith(b"INFO ") for text in first] == [True, True, False, False, False]
@@ -292,8 +292,8 @@ def test_handshakes_a_second(site: Site) -> None:
         assert line(stack.enter_context(serving.dial())).startswith(b"INFO ")
 
 
-def test_versions_ciphers_and_curves(site: Site) -> None:
-    """The lowest version and the ciphers of TLS 1.2 are those of the configuration."""
+def test_configured_min_version_and_cipher_suites_are_enforced(site: Site) -> None:
+    """The minimum version and the TLS 1.2 cipher suites follow the configuration."""
     suite = "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"
     with Serving(options(replace(site.config, cipher_suites=(suite,), curve_preferences=("CurveP384",)))) as serving:
         with serving.dial() as plain:
@@ -313,8 +313,8 @@ def test_versions_ciphers_and_curves(site: Site) -> None:
         wait_for_log(serving, "TLS handshake error: tls: client offered only unsupported versions")
 
 
-def test_certificates_that_are_not_needed(site: Site) -> None:
-    """With optional verification a client may come without a certificate, and with one that is good."""
+def test_optional_verify_accepts_no_certificate_or_a_trusted_one(site: Site) -> None:
+    """With optional verification, a client may present no certificate or a valid one."""
     with Serving(options(replace(site.config, verify_optional=True))) as serving:
         for pair in (None, site.client):
             with serving.dial() as plain:
@@ -322,13 +322,13 @@ def test_certificates_that_are_not_needed(site: Site) -> None:
                 talk(site.secure(plain, pair))
         with serving.dial() as plain:
             info(plain)
-            with pytest.raises((ssl.SSLError, ConnectionError)):  # in TLS 1.3 a client learns of it when it reads
+            with pytest.raises((ssl.SSLError, ConnectionError)):  # In TLS 1.3, the client's read fails.
                 talk(site.secure(plain, site.stranger))
         wait_for_log(serving, "certificate signed by unknown authority")
 
 
-def test_several_certificates(site: Site) -> None:
-    """Of several certificates the name that the client asks for chooses; a name that none has gets the first."""
+def test_sni_selects_among_several_certificates(site: Site) -> None:
+    """The name that the client requests selects the certificate. An unknown name gets the first certificate."""
     second = site.authority.sign("second", names=(x509.DNSName("*.second.example"),))
     pairs = tuple((str(pair.cert_file), str(pair.key_file)) for pair in (site.server, second))
     with Serving(options(replace(site.config, cert_file="", key_file="", certificates=pairs))) as serving:
@@ -345,7 +345,7 @@ def test_several_certificates(site: Site) -> None:
 
 @pytest.mark.req("CFG-RLD-002")
 def test_new_connections_get_the_new_certificate(site: Site) -> None:
-    """After a reload new connections see the new certificate, old ones go on, and a bad one changes nothing."""
+    """After a reload, new connections get the new certificate and old ones continue. A bad file changes nothing."""
     renewed = site.authority.server("renewed")
     with Serving(options(site.config)) as serving, serving.dial() as old:
         info(old)
@@ -366,8 +366,8 @@ def test_new_connections_get_the_new_certificate(site: Site) -> None:
         talk(kept)
 
 
-def test_files_that_cannot_be_used(site: Site, tmp_path: Path) -> None:
-    """A file that is missing or is not what it should be is named in nats-server's words; what we lack is refused."""
+def test_invalid_files_and_unsupported_tls_settings_are_rejected(site: Site, tmp_path: Path) -> None:
+    """A missing or invalid file gets nats-server's error message, and an unsupported setting is rejected."""
     pem, key, ca = site.config.cert_file, site.config.key_file, site.config.ca_file
     (tmp_path / "empty").touch()
     pair = "error parsing X509 certificate/key pair: "

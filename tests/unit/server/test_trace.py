@@ -1,4 +1,4 @@
-"""The protocol trace reads like nats-server's."""
+"""The protocol trace has the same format as nats-server's."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from refjs.wire.parser import Parser
 def traced(
     tmp_path: Path, *, incoming: bytes = b"", outgoing: bytes = b"", shown_max: int = 0, headers_only: bool = False
 ) -> list[str]:
-    """Return the trace of what a client sends and is sent, without the time."""
+    """Return the trace of what a client sends and receives, without timestamps."""
     log = Log(str(tmp_path / "log"), trace=True, with_time=False)
     tracer = Tracer(log, shown_max=shown_max, headers_only=headers_only)
     tracer.incoming("127.0.0.1:5 - cid:7", Parser().feed(incoming))
@@ -23,8 +23,8 @@ def traced(
     return [line.partition("[TRC] ")[2] for line in (tmp_path / "log").read_text().splitlines()]
 
 
-def test_what_a_client_says(tmp_path: Path) -> None:
-    """Every operation is shown with its arguments, a payload in quotes, a secret not at all."""
+def test_incoming_operations_are_traced_with_secrets_redacted(tmp_path: Path) -> None:
+    """Every operation is shown with its arguments. Payloads are quoted, and secrets are redacted."""
     client = (
         b'CONNECT {"verbose":true,"pass":"secret","headers":true}\r\nSUB foo q 1\r\nSUB bar 2\r\nUNSUB 2 1\r\n'
         b"PUB foo r 5\r\nhello\r\nHPUB bar 14 19\r\nNATS/1.0\r\nA:\r\nhello\r\nPING\r\nPONG\r\n"
@@ -43,8 +43,8 @@ def test_what_a_client_says(tmp_path: Path) -> None:
     ]
 
 
-def test_what_a_client_is_told(tmp_path: Path) -> None:
-    """Every frame of a write is shown, also one whose payload looks like a frame."""
+def test_outgoing_operations_are_traced(tmp_path: Path) -> None:
+    """Every frame of a write is shown, even one whose payload looks like a frame."""
     server = b"+OK\r\nMSG foo 1 r 7\r\nPING\r\nx\r\nPONG\r\n-ERR 'Unknown Protocol Operation'\r\n"
     assert traced(tmp_path, outgoing=server) == [
         "127.0.0.1:5 - cid:7 - ->> [OK]",
@@ -56,8 +56,8 @@ def test_what_a_client_is_told(tmp_path: Path) -> None:
 
 
 @pytest.mark.req("CFG-TOP-001", "CFG-TOP-002", "CFG-CLI-012")
-def test_less_of_a_message(tmp_path: Path) -> None:
-    """Of a message at most so many bytes are shown, or its headers alone, and nothing where it has none."""
+def test_traced_payloads_can_be_truncated_or_limited_to_headers(tmp_path: Path) -> None:
+    """A trace can show a limited number of bytes, or only the headers. A message without headers then shows none."""
     hello = b"NATS/1.0\r\nA: b\r\nC:d\r\n\r\nhello\r\n"
     said = b'CONNECT {"headers":true}\r\nPUB a 11\r\nhello world\r\nHPUB a 23 28\r\n' + hello
     reported = b"HMSG a 1 23 28\r\n" + hello + b"MSG a 1 2\r\nhi\r\n"

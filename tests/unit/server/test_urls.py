@@ -1,4 +1,4 @@
-"""URLs of other servers are read as Go reads them."""
+"""URLs of other servers are parsed as Go parses them."""
 
 from __future__ import annotations
 
@@ -39,12 +39,12 @@ from refjs.server.settings.urls import Url, read_url
         ("nats://a\tb", None),
     ],
 )
-def test_urls(text: str, url: Url | None) -> None:
-    """A password may have an at sign in it; what a URL must escape, such as a slash, makes it none."""
+def test_urls_are_parsed_as_in_go(text: str, url: Url | None) -> None:
+    """A password may contain an at sign. An unescaped reserved character, such as a slash, makes the URL invalid."""
     assert read_url(text) == url
 
 
 @given(st.text("ab1:/@%?#[] .\t\u00a0") | st.text("ab1:/@%?#[] .").map(lambda rest: f"nats://{rest}"))
-def test_reading_is_total(text: str) -> None:
-    """Any text is a URL or none."""
+def test_arbitrary_text_does_not_crash_the_url_parser(text: str) -> None:
+    """Any text gives a URL or None."""
     read_url(text)

@@ -1,4 +1,4 @@
-"""NATS over WebSocket, as a browser's library speaks it: through TLS, compressed, in pieces, with cookies."""
+"""NATS over WebSocket, as browser clients use it: with TLS, compression, fragments and cookies."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def open_at(serving: Serving, **options: Any) -> AbstractContextManager[ClientCo
 
 
 def heard(connection: ClientConnection, end: bytes) -> bytes:
-    """Return what is said up to ``end``, over however many messages."""
+    """Return the data received up to ``end``, across any number of WebSocket messages."""
     data = b""
     while not data.endswith(end):
         more = connection.recv(TIMEOUT_SECONDS)
@@ -56,7 +56,7 @@ def info(connection: ClientConnection) -> dict[str, Any]:
 
 
 def is_let_in(connection: ClientConnection, **options: object) -> bool:
-    """Tell whether CONNECT with these options is accepted."""
+    """Return whether a CONNECT with these options is accepted."""
     info(connection)
     connection.send(b"CONNECT %b\r\nPING\r\n" % json.dumps({"verbose": False, **options}).encode())
     try:
@@ -68,7 +68,7 @@ def is_let_in(connection: ClientConnection, **options: object) -> bool:
 @pytest.mark.req("CFG-WS-003")
 @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
 @pytest.mark.parametrize("compression", [False, True])
-def test_messages_go_through(loop: str, *, compression: bool) -> None:
+def test_large_fragmented_message_arrives_intact(loop: str, *, compression: bool) -> None:
     """A large message arrives whole, compressed or not, from many fragments and text frames."""
     body = bytes(range(256)) * 3000
     with (
@@ -87,8 +87,8 @@ def test_messages_go_through(loop: str, *, compression: bool) -> None:
         wait_for_log(serving, " - wid:1 - Client connection created")
 
 
-def test_farewell() -> None:
-    """A client that closes gets its close frame back; a server that ends says so with status 1001."""
+def test_close_frame_is_echoed_and_shutdown_sends_1001() -> None:
+    """A client's close frame is echoed, and a server that shuts down closes with the status 1001."""
     with ExitStack() as stack:
         with serve() as serving:
             with open_at(serving) as connection:
@@ -104,8 +104,8 @@ def test_farewell() -> None:
 
 
 @pytest.mark.req("PRO-CON-012")
-def test_why_the_server_closes() -> None:
-    """The close frame after an error has the status and the words of the reason."""
+def test_close_frame_after_an_error_has_its_status_and_reason() -> None:
+    """The close frame after an error has the status and the text of the reason."""
     with serve(limits=Limits(max_payload=10, max_connections=1)) as serving, open_at(serving) as connection:
         info(connection)
         with open_at(serving) as other:
@@ -121,7 +121,7 @@ def test_why_the_server_closes() -> None:
 
 
 @pytest.mark.req("CFG-WS-004", "PRO-AUT-001")
-def test_cookies_say_what_connect_does_not() -> None:
+def test_cookies_supply_credentials_missing_from_connect() -> None:
     """Each credential comes from CONNECT, or else from the cookie that is configured for it."""
     config = replace(PLAIN, user_cookie="u", password_cookie="p")
     security = SecurityConfig(users=(UserConfig("joe", "pwd"), UserConfig("jim", "dwp")))
@@ -144,8 +144,8 @@ def test_cookies_say_what_connect_does_not() -> None:
 
 
 @pytest.mark.req("CFG-WS-004")
-def test_a_token_in_a_cookie() -> None:
-    """A token may come in a cookie as well."""
+def test_token_cookie_authenticates_the_client() -> None:
+    """A token can also be sent in a cookie."""
     with serve(replace(PLAIN, token_cookie="t"), security=SecurityConfig(token="secret")) as serving:
         for token, let_in in (("secret", True), ("public", False)):
             with open_at(serving, additional_headers={"Cookie": f"t={token}"}) as connection:
@@ -153,8 +153,8 @@ def test_a_token_in_a_cookie() -> None:
 
 
 @pytest.mark.req("CFG-WS-005")
-def test_credentials_of_its_own() -> None:
-    """The credentials of the block replace those of the server, and so does its ``no_auth_user``."""
+def test_websocket_credentials_override_the_servers() -> None:
+    """The credentials and the ``no_auth_user`` of the ``websocket`` block replace those of the server."""
     everywhere = SecurityConfig(users=(UserConfig("joe", "pwd"),))
     with serve(replace(PLAIN, user="ws", password="wp"), security=everywhere) as serving:
         for options, let_in in (
@@ -175,8 +175,8 @@ def test_credentials_of_its_own() -> None:
 
 
 @pytest.mark.req("PRO-AUT-009")
-def test_a_user_for_websockets_only() -> None:
-    """A user whose connection types have no WEBSOCKET is refused here."""
+def test_user_without_the_websocket_connection_type_is_rejected() -> None:
+    """A user whose connection types do not include WEBSOCKET cannot connect over WebSocket."""
     users = tuple(UserConfig(kind.value, "x", connection_types=frozenset((kind,))) for kind in ConnectionType)
     with serve(security=SecurityConfig(users=users)) as serving:
         for kind in (ConnectionType.WEBSOCKET, ConnectionType.STANDARD):
@@ -185,8 +185,8 @@ def test_a_user_for_websockets_only() -> None:
 
 
 @pytest.mark.req("PRO-LIV-001")
-def test_pings_of_its_own() -> None:
-    """With its own interval a WebSocket is asked more often, and closed with status 1001 where it does not answer."""
+def test_websocket_ping_interval_applies_only_to_websocket_clients() -> None:
+    """With its own interval, a WebSocket is pinged more often, and is closed with 1001 if it does not answer."""
     config = replace(PLAIN, ping_interval=50 * MILLISECOND)
     with serve(config, limits=Limits(ping_max=1)) as serving, open_at(serving) as connection, serving.dial() as other:
         info(connection)
@@ -205,8 +205,8 @@ def test_pings_of_its_own() -> None:
 
 @pytest.mark.req("PRO-AUT-012")
 @pytest.mark.parametrize("loop", ["asyncio", "uvloop"])
-def test_tls(tmp_path: Path, loop: str) -> None:
-    """Behind TLS the address is ``wss``, INFO says that TLS is required, and what fails in it is logged."""
+def test_wss_serves_clients_and_logs_handshake_errors(tmp_path: Path, loop: str) -> None:
+    """With TLS, the scheme is ``wss``, INFO says that TLS is required, and handshake failures are logged."""
     authority = Authority(tmp_path)
     pair = authority.server()
     tls = TlsConfig(cert_file=str(pair.cert_file), key_file=str(pair.key_file), timeout=500 * MILLISECOND)
@@ -228,8 +228,8 @@ def test_tls(tmp_path: Path, loop: str) -> None:
         assert "DO NOT USE IN PRODUCTION" not in serving.log
 
 
-def test_a_request_has_its_time() -> None:
-    """A request that is not there within the handshake's timeout ends the connection without a word."""
+def test_incomplete_upgrade_request_times_out() -> None:
+    """A request that is incomplete at the handshake timeout closes the connection without a response."""
     with serve(replace(PLAIN, handshake_timeout=50 * MILLISECOND)) as serving:
         port = int(url(serving).rpartition(":")[2])
         with serving.dial(port) as plain:
@@ -238,8 +238,8 @@ def test_a_request_has_its_time() -> None:
 
 
 @pytest.mark.req("CFG-WS-003")
-def test_a_compressed_message_is_no_larger_than_a_payload() -> None:
-    """Whoever sends what inflates beyond ``max_payload`` is not heard, and has to leave."""
+def test_message_that_inflates_beyond_max_payload_is_rejected() -> None:
+    """A compressed message that inflates beyond ``max_payload`` is not processed, and closes the connection."""
     config = replace(PLAIN, compression=True)
     with serve(config, limits=Limits(max_payload=100)) as serving, open_at(serving) as connection:
         info(connection)

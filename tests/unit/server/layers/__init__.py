@@ -1,1 +1,1 @@
-"""What stands between a socket and a connection."""
+"""The protocol layers between a socket and a connection."""

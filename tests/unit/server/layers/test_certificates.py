@@ -1,4 +1,4 @@
-"""What certificates and keys of all kinds are good for."""
+"""Parsing and selection of certificates and keys."""
 
 from __future__ import annotations
 
@@ -76,10 +76,10 @@ DOMAIN = ((NameOID.DOMAIN_COMPONENT, "com"), (NameOID.DOMAIN_COMPONENT, "example
         ),
     ],
 )
-def test_subjects(
+def test_certificate_subject_is_formatted_and_matched_to_users(
     authority: Authority, attributes: list[tuple[x509.ObjectIdentifier, str]], shown: str, users: list[str]
 ) -> None:
-    """A subject is shown as nats-server shows it, and found under the names that nats-server takes for it."""
+    """A subject is formatted as in nats-server, and matches the same user names."""
     pair = authority.client("named", subject=subject(*attributes))
     names = names_of(ssl.PEM_cert_to_DER_cert(pair.cert_file.read_text()))
     assert names.subject == shown
@@ -89,8 +89,8 @@ def test_subjects(
         assert not any(same_name(unknown, form) for form in names.subject_forms), unknown
 
 
-def test_a_client_gets_a_certificate_that_it_knows(authority: Authority) -> None:
-    """Where one with an elliptic curve comes first, a client that knows RSA alone gets the other one."""
+def test_server_picks_a_certificate_type_that_the_client_supports(authority: Authority) -> None:
+    """An RSA-only client gets the RSA certificate, even if an elliptic curve certificate is listed first."""
     curve, rsa = authority.server("curve"), authority.sign("rsa", names=(x509.DNSName("localhost"),), with_rsa=True)
     with Serving(ServerOptions(tls=config_of(authority, curve, rsa))) as serving:
         for ciphers, wanted in (("ECDHE-RSA-AES128-GCM-SHA256", "rsa"), ("ECDHE-ECDSA-AES128-GCM-SHA256", "curve")):
@@ -105,8 +105,8 @@ def test_a_client_gets_a_certificate_that_it_knows(authority: Authority) -> None
                 assert certificate["subject"] == ((("commonName", wanted),),)
 
 
-def test_a_server_is_known_by_its_alternative_names(authority: Authority) -> None:
-    """A hub whose certificate has its host as a common name alone is refused, as Go does."""
+def test_certificate_without_alternative_names_is_rejected(authority: Authority) -> None:
+    """As in Go, a hub is rejected if its certificate has the host only as a common name."""
     hub = authority.sign("localhost")
     with Serving(ServerOptions(tls=config_of(authority, hub))) as serving, serving.dial() as plain:
         assert plain.recv(4096).startswith(b"INFO")
@@ -115,8 +115,8 @@ def test_a_server_is_known_by_its_alternative_names(authority: Authority) -> Non
             context.wrap_socket(plain, server_hostname="localhost")
 
 
-def test_files_that_hold_something_else(authority: Authority, tmp_path: Path) -> None:
-    """Each file that is no certificate or no key is named for what it is, and no terminal is asked for a password."""
+def test_invalid_certificate_and_key_files_get_specific_errors(authority: Authority, tmp_path: Path) -> None:
+    """The error says what is wrong with the file, and an encrypted key causes no password prompt."""
     server = authority.server("other")
     key = load_pem_private_key(server.key_file.read_bytes(), None)
     locked = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, BestAvailableEncryption(b"secret"))

@@ -1,1 +1,1 @@
-"""The asyncio edge, part by part."""
+"""Tests of the server's use of files, clocks and memory."""

@@ -1,4 +1,4 @@
-"""The server's clock through changes of the system's."""
+"""The server's clock when the system clock changes."""
 
 from __future__ import annotations
 
@@ -15,16 +15,15 @@ class System:
         self.clock = Clock(lambda: self.passed + self.set_by, lambda: self.passed)
 
     def let_pass(self, duration: Nanos) -> Nanos:
-        """Let time pass, and return what the server's clock shows then."""
+        """Advance the time, and return the reading of the server's clock."""
         self.passed += duration
         return self.clock.now()
 
 
-def test_a_clock_that_is_set_back_goes_on() -> None:
-    """After the system's clock was set back by an hour, time goes on for the server, by a tenth slower.
+def test_clock_keeps_advancing_when_the_system_clock_is_set_back() -> None:
+    """After the system clock is set back by an hour, the server's clock advances at 90% speed.
 
-    Found by simulated clocks that jump: timers stood still for as long as the clock was set back, and a cluster had no
-    leader meanwhile.
+    Otherwise timers would stop for that hour, and a cluster would have no leader in the meantime.
     """
     system = System()
     before = system.clock.now()
@@ -34,8 +33,8 @@ def test_a_clock_that_is_set_back_goes_on() -> None:
     assert [system.let_pass(10 * SECOND) - before for _ in range(3)] == [9 * SECOND, 18 * SECOND, 27 * SECOND]
 
 
-def test_a_clock_follows_the_system_again_when_that_has_caught_up() -> None:
-    """After ten times as long as it was set back, the server shows the system's time again."""
+def test_clock_converges_with_the_system_clock_after_a_step_back() -> None:
+    """The server's clock equals the system clock again after ten times the size of the step."""
     system = System()
     system.clock.now()
     system.set_by = -6 * SECOND

@@ -1,4 +1,4 @@
-"""What is stored can be read with its key, by nobody else, and under a new key after the old one was changed."""
+"""Encryption at rest: stored data can be read only with its key, and the key can be rotated."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def keys(key: str, prev_key: str = "", kind: str = CHACHA) -> ConfiguredKeys:
 
 
 def filled(keyring: Keyring) -> MemoryDisk:
-    """Return a disk with a stream of three messages and a consumer, as a server that ended has left it."""
+    """Return the disk of a stopped server that has a stream with three messages and a consumer."""
     disk = MemoryDisk()
     server = VirtualServer(disk=disk, keys=keyring)
     request(server, b"$JS.API.STREAM.CREATE.S", {"name": "S", "subjects": ["hidden.>"]})
@@ -35,7 +35,7 @@ def filled(keyring: Keyring) -> MemoryDisk:
 
 
 def found(disk: MemoryDisk, keyring: Keyring) -> tuple[object, object]:
-    """Start a server on ``disk``; return how many messages and consumers the stream has there."""
+    """Start a server on ``disk``, and return the stream's message count and consumer count."""
     server = VirtualServer(disk=disk, keys=keyring)
     state = request(server, b"$JS.API.STREAM.INFO.S")["state"]
     assert isinstance(state, dict)
@@ -57,8 +57,8 @@ def contents(disk: MemoryDisk) -> dict[str, bytes]:
 
 @pytest.mark.req("CFG-JS-005")
 @pytest.mark.parametrize("kind", [AES, CHACHA])
-def test_nothing_stands_in_any_file_as_it_is(kind: str) -> None:
-    """With a key no file has a subject, a header, a payload or a consumer's name; without one all of them do."""
+def test_encrypted_store_contains_no_plaintext(kind: str) -> None:
+    """With a key, no file contains a subject, header, payload or consumer name. Without a key, all appear."""
     assert leaks(filled(NoKeys())) == list(SECRETS)
     disk = filled(keys("k", kind=kind))
     assert leaks(disk) == []
@@ -75,8 +75,8 @@ def test_nothing_stands_in_any_file_as_it_is(kind: str) -> None:
         pytest.param(NoKeys(), keys("k"), keys("k"), id="a first key"),
     ],
 )
-def test_a_changed_key_encrypts_anew(before: Keyring, after: Keyring, then: Keyring) -> None:
-    """One start with the old key at hand is enough: messages and consumers are there with the new one alone."""
+def test_key_change_re_encrypts_the_store(before: Keyring, after: Keyring, then: Keyring) -> None:
+    """After one start with both keys, the new key alone gives access to the messages and consumers."""
     disk = filled(before)
     assert found(disk, after) == (3, 1)
     assert leaks(disk) == []
@@ -91,8 +91,8 @@ def test_a_changed_key_encrypts_anew(before: Keyring, after: Keyring, then: Keyr
     ("wrong", "says"),
     [(keys("wrong"), "the configured key does not match"), (NoKeys(), "its key is not configured")],
 )
-def test_a_wrong_key_is_refused_and_touches_nothing(wrong: Keyring, says: str) -> None:
-    """A server with another key, or none, does not start on the store, and leaves every byte as it was."""
+def test_wrong_key_fails_startup_and_leaves_the_store_unchanged(wrong: Keyring, says: str) -> None:
+    """A server with a wrong or missing key does not start, and changes no byte of the store."""
     disk = filled(keys("right"))
     before = contents(disk)
     with pytest.raises(WrongKey, match=f"the stored data is encrypted, and {says}"):
@@ -102,8 +102,8 @@ def test_a_wrong_key_is_refused_and_touches_nothing(wrong: Keyring, says: str) -
 
 
 @pytest.mark.req("CFG-JS-005")
-def test_a_stream_under_another_key_is_offline_alone() -> None:
-    """Where only a stream's files need a key that is not there, others are served, and it comes back with the key."""
+def test_stream_with_a_missing_key_is_offline_but_others_work() -> None:
+    """If only one stream's key is missing, other streams are served. The stream returns when the key does."""
     disk = filled(keys("old"))
     sealed = {name: disk.read(name) for name in disk.list("streams/")}
     VirtualServer(disk=disk, keys=keys("new", "old"))
@@ -121,13 +121,13 @@ def test_a_stream_under_another_key_is_offline_alone() -> None:
 
 
 class EndError(Exception):
-    """The process has ended here."""
+    """Simulates a crash of the process."""
 
 
 @pytest.mark.req("CFG-JS-005")
 @pytest.mark.parametrize(("before", "after"), [(keys("old"), keys("new", "old")), (NoKeys(), keys("k"))])
-def test_an_end_in_the_middle_of_a_change_loses_nothing(before: Keyring, after: Keyring) -> None:
-    """Whichever write of a change of keys is the last one, the next start has everything, under the new key."""
+def test_crash_during_key_rotation_loses_no_data(before: Keyring, after: Keyring) -> None:
+    """After a crash at any write of a key change, the next start has all data under the new key."""
     filled_disk = filled(before)
     ends = 0
     while True:
@@ -143,8 +143,8 @@ def test_an_end_in_the_middle_of_a_change_loses_nothing(before: Keyring, after: 
     assert ends > 5
 
 
-def test_a_piece_belongs_to_its_place() -> None:
-    """What was sealed for one place cannot be passed off as another's."""
+def test_ciphertext_is_bound_to_its_location() -> None:
+    """Data that was encrypted for one location cannot be decrypted as data of another."""
     cipher = Aead(AES, bytes(32))
     sealed = cipher.seal(b"data", b"here")
     assert cipher.open(sealed, b"here") == b"data"

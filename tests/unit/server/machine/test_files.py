@@ -1,4 +1,4 @@
-"""Real files keep the promises of the ``Disk`` seam."""
+"""``FileDisk`` implements the contract of the ``Disk`` interface on real files."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from refjs.storage.disk import DiskError, Unreadable
 
 
 def open_descriptors() -> int:
-    """Count this process's open files; 0 where the system does not say."""
+    """Count this process's open files. Return 0 if the system does not list them."""
     directory = Path("/proc/self/fd")
     return len(list(directory.iterdir())) if directory.exists() else 0
 
@@ -33,8 +33,8 @@ def _disk(tmp_path: Path) -> Iterator[FileDisk]:
     disk.close()
 
 
-def test_content_survives_the_process(tmp_path: Path) -> None:
-    """What was written is there for the next one that opens the directory."""
+def test_written_data_survives_reopening(tmp_path: Path) -> None:
+    """Written data is present when the directory is opened again."""
     first = FileDisk(tmp_path)
     first.append("streams/a/log", b"one")
     first.append("streams/a/log", b"two")
@@ -47,14 +47,14 @@ def test_content_survives_the_process(tmp_path: Path) -> None:
     assert found == {"meta": b"m", "streams/a/log": b"onetwo"}
 
 
-def test_one_process_a_directory(disk: FileDisk) -> None:
-    """A directory in use is refused in a sentence."""
+def test_store_directory_cannot_be_opened_twice(disk: FileDisk) -> None:
+    """Opening a directory that is in use fails with a clear error."""
     with pytest.raises(DiskError, match=r"store directory .* is in use by another server"):
         FileDisk(disk.root)
 
 
-def test_refusals_are_sentences(disk: FileDisk) -> None:
-    """What the system refuses arrives as one sentence with the file and the reason."""
+def test_os_errors_name_the_file_and_the_reason(disk: FileDisk) -> None:
+    """An operating system error becomes a one-sentence error with the file and the reason."""
     (disk.root / "file").write_bytes(b"")
     with pytest.raises(DiskError, match=r"write .*/file/below: (not a directory|file exists)"):
         disk.append("file/below", b"x")
@@ -63,8 +63,8 @@ def test_refusals_are_sentences(disk: FileDisk) -> None:
         disk.read("directory")
 
 
-def test_a_full_disk_says_so_and_keeps_what_was(disk: FileDisk) -> None:
-    """A write that finds no room is refused with the system's reason and leaves nothing of itself behind."""
+def test_failed_append_is_reported_and_leaves_no_partial_data(disk: FileDisk) -> None:
+    """A write that does not fit fails with the system's reason and leaves the file unchanged."""
     disk.append("log", b"12345678")
     soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)
     resource.setrlimit(resource.RLIMIT_FSIZE, (10, hard))
@@ -77,14 +77,14 @@ def test_a_full_disk_says_so_and_keeps_what_was(disk: FileDisk) -> None:
 
 
 @pytest.mark.parametrize("name", ["", "../x", "/etc/x", "a//b", ".", ".lock"])
-def test_names_stay_inside(disk: FileDisk, name: str) -> None:
-    """A name that leads out of the directory is a bug of the caller."""
+def test_path_outside_the_store_fails_an_assertion(disk: FileDisk, name: str) -> None:
+    """A name that leads out of the directory is a bug in the caller."""
     with pytest.raises(AssertionError):
         disk.append(name, b"x")
 
 
-def test_sync_survives_removal(disk: FileDisk) -> None:
-    """A sync that began before files were appended to, replaced or removed still finishes, and leaks no descriptor."""
+def test_pending_sync_of_removed_files_finishes_without_a_leak(disk: FileDisk) -> None:
+    """A sync that began before its files were removed still finishes, and leaks no descriptor."""
     before = open_descriptors()
     for number in range(200):
         disk.append(f"f/{number}", b"x")
@@ -98,7 +98,7 @@ def test_sync_survives_removal(disk: FileDisk) -> None:
 
 @pytest.fixture(name="synced")
 def _synced(monkeypatch: pytest.MonkeyPatch) -> list[int]:
-    """Return the inodes that the system was asked to sync."""
+    """Return a list that collects the inodes passed to fsync."""
     inodes, fsync = list[int](), os.fsync
 
     def note(descriptor: int) -> None:
@@ -109,11 +109,11 @@ def _synced(monkeypatch: pytest.MonkeyPatch) -> list[int]:
     return inodes
 
 
-def test_a_sync_covers_what_a_killed_process_has_left(tmp_path: Path, synced: list[int]) -> None:
-    """What one process wrote, and the next one reads and relies on, is durable after that one's first sync."""
+def test_first_sync_covers_files_left_by_a_killed_process(tmp_path: Path, synced: list[int]) -> None:
+    """Data that one process wrote and the next process reads is durable after the second one's first sync."""
     first = FileDisk(tmp_path)
     first.append("streams/log", b"acknowledged")
-    os.close(first._lock)  # as the end of the process does
+    os.close(first._lock)  # The exit of a process releases the lock in the same way.
 
     second = FileDisk(tmp_path)
     assert second.read("streams/log") == b"acknowledged"
@@ -125,7 +125,7 @@ def test_a_sync_covers_what_a_killed_process_has_left(tmp_path: Path, synced: li
 
 
 def test_a_sync_covers_the_directories_above_a_replaced_file(disk: FileDisk, synced: list[int]) -> None:
-    """A file that is the first in its directory is still there when the power fails after a sync."""
+    """The first file in a new directory survives a power failure after a sync."""
     disk.sync_now()
     disk.replace("groups/one/ballot", b"vote")
     synced.clear()
@@ -134,8 +134,8 @@ def test_a_sync_covers_the_directories_above_a_replaced_file(disk: FileDisk, syn
 
 
 @pytest.mark.parametrize("is_syncing", [False, True])
-def test_a_sync_covers_what_a_replaced_file_was(disk: FileDisk, synced: list[int], is_syncing: bool) -> None:  # noqa: FBT001 - a parameter of the test
-    """What was appended to a file and is kept under another name becomes durable under that name."""
+def test_sync_covers_the_hard_link_of_a_replaced_file(disk: FileDisk, synced: list[int], is_syncing: bool) -> None:  # noqa: FBT001 - a parameter of the test
+    """Data appended to a file that is then linked and replaced becomes durable under the link's name."""
     disk.append("log", b"entry")
     pending = disk.begin_sync() if is_syncing else None
     disk.link("log", "past/1")
@@ -152,7 +152,7 @@ DATA = st.binary(max_size=6)
 
 
 class FilesMatchDict(RuleBasedStateMachine):
-    """The disk reads as a dictionary of byte strings would."""
+    """The disk behaves like a dictionary of byte strings."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -218,7 +218,7 @@ TestFilesMatchDict = FilesMatchDict.TestCase
 
 
 @pytest.mark.req("CFG-JS-002")
-def test_sync_always(tmp_path: Path) -> None:
+def test_sync_always_leaves_nothing_to_sync_after_an_append(tmp_path: Path) -> None:
     """A disk that always syncs has nothing left to sync after an append."""
     lazy, eager = FileDisk(tmp_path / "lazy"), FileDisk(tmp_path / "eager", sync_always=True)
     for disk in (lazy, eager):
@@ -231,8 +231,8 @@ def test_sync_always(tmp_path: Path) -> None:
         disk.close()
 
 
-def test_a_file_that_cannot_be_read_is_told_from_a_broken_disk(tmp_path: Path) -> None:
-    """What is wrong with one file (here it is a directory) has an error of its own; to write there fails as ever."""
+def test_unreadable_file_is_distinguished_from_a_disk_failure(tmp_path: Path) -> None:
+    """Reading a bad file (here a directory) raises ``Unreadable``. Writing to it raises a plain ``DiskError``."""
     disk = FileDisk(tmp_path)
     (tmp_path / "a").mkdir()
     with pytest.raises(Unreadable, match="is a directory"):
@@ -245,8 +245,8 @@ def test_a_file_that_cannot_be_read_is_told_from_a_broken_disk(tmp_path: Path) -
     disk.close()
 
 
-def test_nobody_waits_for_less_than_another_thread_is_about_to_sync(disk: FileDisk, synced: list[int]) -> None:
-    """What is to be durable on return includes a new file's directory of which a sync has begun and not ended."""
+def test_sync_now_also_covers_an_unfinished_background_sync(disk: FileDisk, synced: list[int]) -> None:
+    """``sync_now`` syncs a new file's directory even if a background sync of it has begun and not finished."""
     disk.sync_now()
     disk.append("streams/2", b"begun")
     disk.begin_sync()
@@ -257,7 +257,7 @@ def test_nobody_waits_for_less_than_another_thread_is_about_to_sync(disk: FileDi
 
 
 def test_a_short_overwrite_is_reported(tmp_path: Path) -> None:
-    """If the system takes only part of an overwrite, the caller gets an error."""
+    """If the system writes only part of an overwrite, the caller gets an error."""
     with closing(FileDisk(tmp_path)) as disk:
         disk.append("log", b"secret" * 4)
         soft, hard = resource.getrlimit(resource.RLIMIT_FSIZE)

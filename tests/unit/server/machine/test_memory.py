@@ -1,4 +1,4 @@
-"""When memory is given back after connections have ended, on a clock that the test turns."""
+"""When memory is returned to the system after clients disconnect, on a simulated clock."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from refjs.server.machine.memory import MemoryTrimmer, give_back, keep_between_t
 
 
 class Loop:
-    """The two methods of an event loop that are used."""
+    """A fake event loop with the two methods that the code uses."""
 
     def __init__(self) -> None:
         self.now = 0.0
@@ -25,7 +25,7 @@ class Loop:
         self.timers.append((self.now + delay, call))
 
     def turn(self, until: float) -> None:
-        """Let time pass, and ring what is due."""
+        """Advance the clock, and run the timers that are due."""
         while self.timers and min(self.timers)[0] <= until:
             due = min(self.timers)
             self.timers.remove(due)
@@ -35,7 +35,7 @@ class Loop:
 
 
 class Scene:
-    """A process of which each tidying frees ``freed`` bytes of 1000, and takes ``takes`` seconds."""
+    """A process in which each cleanup frees ``freed`` of 1000 bytes and lasts ``takes`` seconds."""
 
     def __init__(self, freed: int = 500) -> None:
         self.loop = Loop()
@@ -59,8 +59,8 @@ class Scene:
             self.tidier.left()
 
 
-def test_a_crowd_is_waited_for() -> None:
-    """Memory is given back once, when nobody has left for a moment."""
+def test_burst_of_disconnects_triggers_one_cleanup() -> None:
+    """Memory is released once, shortly after the last disconnect."""
     scene = Scene()
     scene.leave(1.0, 1.1, 1.2, 1.3)
     scene.loop.turn(10)
@@ -68,23 +68,23 @@ def test_a_crowd_is_waited_for() -> None:
     assert 1.5 <= scene.tidied[0] <= 1.7
 
 
-def test_who_comes_and_goes_all_the_time_is_not_waited_for_forever() -> None:
-    """Where somebody leaves every tenth of a second, memory is given back every ten seconds."""
+def test_continuous_disconnects_trigger_a_cleanup_every_ten_seconds() -> None:
+    """If a client disconnects every 100 ms, memory is still released every ten seconds."""
     scene = Scene(freed=0)
     scene.leave(*(number / 10 for number in range(250)))
     assert len(scene.tidied) == 2
 
 
-def test_nobody_leaves_nothing_is_done() -> None:
-    """Without anybody who left no alarm is set."""
+def test_no_cleanup_without_disconnects() -> None:
+    """No timer is set if no client has disconnected."""
     scene = Scene()
     scene.loop.turn(100)
     assert scene.tidied == []
     assert scene.loop.timers == []
 
 
-def test_little_time_is_spent_and_ever_less_where_it_is_in_vain() -> None:
-    """A tidying of 10 ms is followed by none for a second; after one that freed nothing that doubles."""
+def test_cleanups_back_off_when_they_free_nothing() -> None:
+    """A cleanup of 10 ms is followed by a pause of one second. The pause doubles after one that frees nothing."""
     scene = Scene()
     scene.takes = 0.01
     for scene.freed in (100, 0, 0, 0, 100, 100):
@@ -95,15 +95,15 @@ def test_little_time_is_spent_and_ever_less_where_it_is_in_vain() -> None:
     assert pauses == [1.0, 2.0, 4.0, 8.0, 1.0]
 
 
-def test_the_process_goes_on() -> None:
-    """Giving back leaves what is in use as it is."""
+def test_releasing_memory_keeps_live_objects_intact() -> None:
+    """Releasing memory does not affect objects that are in use."""
     kept = [{"number": number} for number in range(1000)]
     give_back()
     assert [each["number"] for each in kept] == list(range(1000))
 
 
-def test_what_is_kept_between_turns_can_still_be_given_back() -> None:
-    """A hundred megabytes in small pieces go back to the system once they are free."""
+def test_freed_memory_is_returned_despite_allocator_tuning() -> None:
+    """After 100 MB of small allocations are freed, most of that memory is returned to the system."""
     keep_between_turns()
     before = resident()
     pieces = [bytes(100_000) for _ in range(1_000)]

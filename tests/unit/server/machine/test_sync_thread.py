@@ -1,4 +1,4 @@
-"""The thread that waits for the disk."""
+"""The thread that runs disk syncs in the background."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from refjs.server.machine.syncs import PendingSync
 from refjs.storage.disk import DiskError
 
 
-def test_what_went_wrong_is_told_in_the_event_loop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A sync that fails is told with its error, and the next one goes on."""
+def test_failed_sync_is_reported_to_the_event_loop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A failed sync reports its error, and the thread continues with the next sync."""
     disk, finish, fails = FileDisk(tmp_path / "store"), PendingSync.finish, [True, False]
 
     def finish_or_fail(pending: PendingSync) -> None:
@@ -39,7 +39,7 @@ def test_what_went_wrong_is_told_in_the_event_loop(tmp_path: Path, monkeypatch: 
 
 
 def test_a_sync_may_outlive_the_event_loop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A sync that is over when the loop is closed is told to none, and ends the thread in peace."""
+    """A sync that finishes after the loop has closed calls no callback, and the thread exits cleanly."""
     disk, closed, raised = FileDisk(tmp_path / "store"), threading.Event(), list[object]()
 
     async def scenario() -> None:

@@ -1,4 +1,4 @@
-"""A sync that has failed once counts for good, and the next process writes anew what it was for."""
+"""A failed sync is permanent, and the next process rewrites the affected files."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from refjs.storage.disk import DiskError
 
 @pytest.fixture(name="fail_once")
 def _fail_once(monkeypatch: pytest.MonkeyPatch) -> Callable[[Path, int], None]:
-    """Return what lets the next sync of a path fail, and later ones succeed: as Linux does."""
+    """Return a function that makes the next sync of a path fail. Later syncs succeed, as on Linux."""
     failing: dict[int, int] = {}
     fsync = os.fsync
 
@@ -35,8 +35,8 @@ def _fail_once(monkeypatch: pytest.MonkeyPatch) -> Callable[[Path, int], None]:
     return lambda path, number: failing.update({path.stat().st_ino: number})
 
 
-def test_a_failed_sync_counts_for_good(tmp_path: Path, fail_once: Callable[[Path, int], None]) -> None:
-    """After a failure no sync says again that something is durable, although the system says so."""
+def test_every_sync_fails_after_one_has_failed(tmp_path: Path, fail_once: Callable[[Path, int], None]) -> None:
+    """After a failure, no sync reports success, even if the system call succeeds."""
     disk = FileDisk(tmp_path)
     disk.append("log", b"one")
     disk.append("other", b"two")
@@ -51,8 +51,8 @@ def test_a_failed_sync_counts_for_good(tmp_path: Path, fail_once: Callable[[Path
         disk.close()
 
 
-def test_a_restart_writes_anew_what_was_not_synced(tmp_path: Path, fail_once: Callable[[Path, int], None]) -> None:
-    """What may be in memory alone is written to other places of the disk; the rest stays where it is."""
+def test_restart_rewrites_files_whose_sync_failed(tmp_path: Path, fail_once: Callable[[Path, int], None]) -> None:
+    """A file whose data may exist only in memory is rewritten to new blocks. Other files are left alone."""
     disk = FileDisk(tmp_path)
     disk.append("streams/a/log", b"one")
     disk.append("streams/b/log", b"two")
@@ -73,10 +73,8 @@ def test_a_restart_writes_anew_what_was_not_synced(tmp_path: Path, fail_once: Ca
     assert (tmp_path / "streams/a/log").stat().st_ino == after["streams/a/log"]
 
 
-def test_a_directory_that_cannot_be_synced_is_no_failure(
-    tmp_path: Path, fail_once: Callable[[Path, int], None]
-) -> None:
-    """Some file systems of networks refuse to sync directories, and need not."""
+def test_unsupported_directory_sync_is_not_an_error(tmp_path: Path, fail_once: Callable[[Path, int], None]) -> None:
+    """Some network file systems refuse to sync directories, and do not need it."""
     disk = FileDisk(tmp_path)
     disk.append("log", b"one")
     fail_once(tmp_path, errno.EINVAL)
@@ -88,10 +86,10 @@ def test_a_directory_that_cannot_be_synced_is_no_failure(
     ("number", "said"),
     [(errno.EWOULDBLOCK, "is in use by another server"), (errno.EIO, r"lock .*/.lock: input/output error")],
 )
-def test_a_lock_that_is_refused_says_why(
+def test_lock_failure_reports_its_reason(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, number: int, said: str
 ) -> None:
-    """Only a lock that another process has is called another server."""
+    """The error blames another server only if another process holds the lock."""
 
     def refuse(_descriptor: int, _operation: int) -> None:
         raise OSError(number, os.strerror(number))
@@ -101,8 +99,8 @@ def test_a_lock_that_is_refused_says_why(
         FileDisk(tmp_path)
 
 
-def test_a_file_system_without_locks_serves(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Where there are no locks the store works, and says that nothing protects it from a second server."""
+def test_store_works_on_a_file_system_without_locks(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Without locks the store works, and reports that it is not protected from a second server."""
 
     def refuse(_descriptor: int, _operation: int) -> None:
         raise OSError(errno.ENOLCK, os.strerror(errno.ENOLCK))
@@ -114,8 +112,8 @@ def test_a_file_system_without_locks_serves(tmp_path: Path, monkeypatch: pytest.
     disk.close()
 
 
-def test_what_is_stored_is_for_this_user_alone(tmp_path: Path) -> None:
-    """Directories have the mode 0700 whatever the umask is, those above the store as well, and files 0600."""
+def test_store_files_are_private_to_the_user(tmp_path: Path) -> None:
+    """Directories, including the store's parents, have mode 0700 and files have 0600, whatever the umask."""
     umask = os.umask(0)
     try:
         disk = FileDisk(tmp_path / "a" / "b")
@@ -130,8 +128,8 @@ def test_what_is_stored_is_for_this_user_alone(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(not Path("/proc/self/fd").exists(), reason="the system does not list open files")
-def test_a_sync_of_more_files_than_may_be_open(tmp_path: Path) -> None:
-    """A server with more streams than it may open files writes and syncs them all."""
+def test_sync_works_with_more_files_than_the_open_file_limit(tmp_path: Path) -> None:
+    """A server writes and syncs all of its streams, even if they outnumber the open file limit."""
     disk = FileDisk(tmp_path)
     soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
     taken = {int(each.name) for each in Path("/proc/self/fd").iterdir()}

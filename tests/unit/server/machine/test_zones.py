@@ -1,4 +1,4 @@
-"""What a server knows of time zones, on machines with and without their files."""
+"""Time zone lookup on machines with and without zone files."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ SUMMER = 1_750_000_000 * SECOND
 
 
 @pytest.mark.req("PRO-AUT-004")
-def test_a_machine_without_zone_files(monkeypatch: pytest.MonkeyPatch) -> None:
-    """UTC and the machine's own zone are known everywhere, others where there are files, and nonsense nowhere."""
+def test_only_utc_and_local_are_known_without_zone_files(monkeypatch: pytest.MonkeyPatch) -> None:
+    """UTC and the local zone are always known, other zones need zone files, and an invalid name is unknown."""
 
     def missing(key: str) -> zoneinfo.ZoneInfo:
         raise zoneinfo.ZoneInfoNotFoundError(key)

@@ -92,7 +92,7 @@ def _lose_metadata(home: Path) -> None:
 
 
 @pytest.mark.req("CFG-JS-011")
-def test_nats_server_deletes_no_data_of_the_store(tmp_path: Path) -> None:
+def test_starting_nats_server_on_a_refjs_store_deletes_no_data(tmp_path: Path) -> None:
     """Only the lock lies directly in the store's directory, so nothing has to be rebuilt."""
     _with_streams(tmp_path, "S")
     before = _files(tmp_path)
