@@ -19,7 +19,7 @@ def listed(text: str) -> list[str]:
     return re.findall(r"^  (\S+)", text, re.MULTILINE)
 
 
-def test_a_complete_clone_lists_everything(capsys: pytest.CaptureFixture[str]) -> None:
+def test_help_lists_every_command_if_all_extras_are_installed(capsys: pytest.CaptureFixture[str]) -> None:
     """With all extras, every command is listed and there is no hint."""
     assert main(["--help"]) == 0
     text = capsys.readouterr().out
@@ -27,7 +27,7 @@ def test_a_complete_clone_lists_everything(capsys: pytest.CaptureFixture[str]) -
     assert "pip install" not in text
 
 
-def test_missing_commands_get_one_line(
+def test_help_names_the_extras_needed_for_missing_commands(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """Outside a clone the benchmarks are left out, and one line names the extras that bring the other commands."""
@@ -40,7 +40,7 @@ def test_missing_commands_get_one_line(
     assert "bench" not in text
 
 
-def test_the_modules_match_the_extras() -> None:
+def test_modules_checked_by_help_match_the_extras() -> None:
     """The modules that the help looks for are those that each extra installs."""
     extras = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["optional-dependencies"]
     providers = packages_distributions()

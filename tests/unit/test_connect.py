@@ -1,4 +1,4 @@
-"""CONNECT and INFO: what the handshake's JSON means."""
+"""The JSON of CONNECT and INFO."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from refjs.wire.leaf_info import parse_leaf_connect
 
 
 @pytest.mark.req("PRO-CON-002")
-def test_defaults() -> None:
+def test_empty_connect_uses_the_defaults() -> None:
     """An empty CONNECT leaves every default in place."""
     options = parse_connect(b"{}")
     assert options is not None
@@ -28,8 +28,8 @@ def test_defaults() -> None:
 
 
 @pytest.mark.req("PRO-CON-001", "PRO-CON-009")
-def test_a_later_connect_changes_what_it_names() -> None:
-    """Options that a later CONNECT does not name, or names with null, stay as they were."""
+def test_second_connect_changes_only_the_given_options() -> None:
+    """Options that a later CONNECT omits or sets to null keep their values."""
     first = parse_connect(b'{"user":"u","pass":"p","verbose":false,"name":"n","extra":{"user":1}}')
     assert first is not None
     second = parse_connect(b'{"pass":"q","name":null,"echo":false}', first)
@@ -39,14 +39,14 @@ def test_a_later_connect_changes_what_it_names() -> None:
 
 
 @pytest.mark.req("PRO-CON-005")
-def test_nesting_is_no_danger() -> None:
-    """JSON nested deeper than can be read is refused like any that cannot be read."""
+def test_deeply_nested_json_is_rejected() -> None:
+    """JSON that is nested too deeply is rejected like any other invalid JSON."""
     assert parse_connect(b"[" * 100_000) is None
 
 
 @pytest.mark.req("PRO-CON-001", "LEAF-CON-002")
-def test_half_a_character_is_replaced() -> None:
-    """Half a surrogate pair, which no text can hold that is sent on, is read as U+FFFD, of leaf nodes too."""
+def test_lone_surrogate_becomes_the_replacement_character() -> None:
+    """A lone surrogate, which cannot be encoded again, is read as U+FFFD from clients and from leaf nodes."""
     options = parse_connect(rb'{"pass":"a\ud800"}')
     leaf = parse_leaf_connect(rb'{"gateway":"\udfff","deny_pub":["\ud800.b"]}')
     assert options is not None
@@ -55,8 +55,8 @@ def test_half_a_character_is_replaced() -> None:
 
 
 @pytest.mark.req("PRO-INF-002", "PRO-INF-003", "PRO-INF-006")
-def test_info_has_the_keys_of_the_real_server_in_its_order() -> None:
-    """INFO of a plain server with JetStream, first and after CONNECT, has the keys that 2.15.1 sends, in its order."""
+def test_info_has_the_same_keys_and_order_as_nats_server() -> None:
+    """With JetStream, the first INFO and the INFO after CONNECT have the keys that 2.15.1 sends, in its order."""
     info = ServerInfo("N1", "n", "2.15.1")
     info.git_commit, info.go, info.host, info.port, info.jetstream, info.api_level = "c", "g", "h", 4222, True, 5
     view = ClientView(7, "127.0.0.1", 1 << 20)

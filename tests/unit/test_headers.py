@@ -1,4 +1,4 @@
-"""Header blocks: what is found in them, well-formed or not, and what is built."""
+"""Reading well-formed and malformed header blocks, and building new ones."""
 
 from __future__ import annotations
 
@@ -40,15 +40,15 @@ pair_lists = st.lists(st.tuples(names, values), max_size=5)
         (b"", None),
     ],
 )
-def test_what_counts_as_a_header(block: bytes, value: bytes | None) -> None:
-    """A header is what stands between CRLF, name, colon and the next CRLF, as the real server reads it."""
+def test_header_lookup_matches_nats_server(block: bytes, value: bytes | None) -> None:
+    """As in nats-server, a header is CRLF, the name, a colon and the value up to the next CRLF."""
     assert headers.get(block, b"Id") == value
     assert headers.has(block, b"Id") == (value is not None)
 
 
 @pytest.mark.req("PRO-DLV-007")
 @given(pair_lists)
-def test_what_is_built_is_parsed(pairs: list[tuple[bytes, bytes]]) -> None:
+def test_built_headers_round_trip_through_parse(pairs: list[tuple[bytes, bytes]]) -> None:
     """Parsing a built block gives the pairs back, in order and with repetitions, and ``get`` finds the first."""
     block = headers.build(b"", pairs)
     assert headers.parse(block) == pairs
@@ -58,29 +58,29 @@ def test_what_is_built_is_parsed(pairs: list[tuple[bytes, bytes]]) -> None:
 
 
 @given(pair_lists, names)
-def test_without_removes_all_of_a_name(pairs: list[tuple[bytes, bytes]], name: bytes) -> None:
-    """Removing a name leaves the other headers as they were, and no block where it removed the last one."""
+def test_without_removes_every_header_with_the_name(pairs: list[tuple[bytes, bytes]], name: bytes) -> None:
+    """Removing a name leaves the other headers unchanged. Removing the last header leaves no block."""
     left = [(other, value) for other, value in pairs if other != name]
     shorter = headers.without(headers.build(b"", pairs), [name])
     assert shorter == (headers.build(b"", left) if left or not pairs else b"")
 
 
 @given(st.lists(st.sampled_from([b"\r\n", b"A:", b"B:", b"x", b"\n", LINE]), max_size=8).map(b"".join))
-def test_without_takes_any_bytes(block: bytes) -> None:
-    """In whatever bytes a publisher sent, nothing is found any more that was removed."""
+def test_without_removes_the_header_from_malformed_blocks(block: bytes) -> None:
+    """A removed header cannot be found afterwards, whatever bytes the publisher sent."""
     assert headers.get(headers.without(block, [b"A"]), b"A") is None
 
 
 @pytest.mark.req("PRO-DLV-007", "PRO-DLV-008")
 @pytest.mark.parametrize("status", [b"", b"503", b"100 Idle Heartbeat"])
-def test_status(status: bytes) -> None:
-    """The status of a block is what it was built with."""
+def test_status_line_round_trips(status: bytes) -> None:
+    """A block has the status that it was built with."""
     assert headers.status_line(headers.build(status, [(b"A", b"b")])) == status
     assert headers.get(headers.build(status, [(b"A", b"b")]), b"A") == b"b"
 
 
-def test_bytes_of_a_status() -> None:
-    """A bare status is its line and the empty line, as the real server's answers to pull requests are."""
+def test_bare_status_is_encoded_as_in_nats_server() -> None:
+    """A bare status is its line and an empty line, as in nats-server's responses to pull requests."""
     assert headers.build(b"404 No Messages", []) == b"NATS/1.0 404 No Messages\r\n\r\n"
     assert headers.with_headers(b"", [(b"A", b"b")]) == b"NATS/1.0\r\nA: b\r\n\r\n"
 
@@ -97,6 +97,6 @@ def test_bytes_of_a_status() -> None:
         (b"nats/1.0 503\r\nA: b\r\n\r\n", b"nats/1.0 503\r\nA: b\r\n\r\n"),
     ],
 )
-def test_what_is_stored_has_no_status(block: bytes, stored: bytes) -> None:
-    """The first line is cut down to the version, and what has nothing else then has no headers."""
+def test_without_status_strips_the_status_line(block: bytes, stored: bytes) -> None:
+    """The first line is reduced to the version. A block with nothing else becomes empty."""
     assert headers.without_status(block) == stored

@@ -1,4 +1,4 @@
-"""Terminal output: text stays text, and long jobs show progress."""
+"""Terminal output: control characters are escaped, and long jobs show progress."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ ODD = "[/dev] :smile: \x1b]0;x\x9b"
 SHOWN = r"[/dev] :smile: \x1b]0;x\x9b"
 
 
-def test_control_characters_are_escaped_and_other_scripts_are_kept() -> None:
+def test_only_control_characters_are_escaped() -> None:
     """Only characters that act on a terminal change."""
     assert printable("a\x1b\x07\r\n\u202e\udc80 日本\u3000語") == "a\\x1b\\x07\\r\\n\\u202e\\udc80 日本\u3000語"
     assert printable("a\r\n\tb", multiline=True) == "a\\r\n\tb"

@@ -1,4 +1,4 @@
-"""Each cause that ``explain`` knows is named in the situation that produces it."""
+"""``explain`` reports each known cause in the situation that produces it."""
 
 from __future__ import annotations
 
@@ -34,7 +34,9 @@ Action = Callable[[Scene], object]
         ({"retention": "workqueue"}, lambda s: s.app.ack(s.app.pull()[0]), "consumed"),
     ],
 )
-def test_a_removal_names_its_cause(scene: Scene, config: dict[str, object], action: Action, cause: str) -> None:
+def test_removed_message_is_explained_by_its_limit_or_request(
+    scene: Scene, config: dict[str, object], action: Action, cause: str
+) -> None:
     """The explanation of a removed message names the limit or request that removed it."""
     scene.app.stream(0, **config)
     scene.app.consumer()
@@ -75,7 +77,9 @@ def test_a_ttl_is_not_mistaken_for_max_age(scene: Scene) -> None:
         ),
     ],
 )
-def test_a_consumer_and_its_message_agree(scene: Scene, config: dict[str, object], action: Action, cause: str) -> None:
+def test_consumer_and_its_first_message_get_the_same_cause(
+    scene: Scene, config: dict[str, object], action: Action, cause: str
+) -> None:
     """The question about a consumer and the question about its first message lead to the same cause."""
     scene.app.stream(2)
     assert "error" not in scene.app.consumer(**config)
@@ -84,7 +88,7 @@ def test_a_consumer_and_its_message_agree(scene: Scene, config: dict[str, object
     assert (scene.why(consumer="C").cause, scene.why(seq=1).cause) == (cause, cause)
 
 
-def test_a_client_that_ignores_flow_control_is_named(scene: Scene) -> None:
+def test_unanswered_flow_control_is_reported_as_the_cause(scene: Scene) -> None:
     """A push consumer stops if its client does not answer flow control requests."""
     scene.app.stream()
     for _ in range(12):
@@ -95,7 +99,7 @@ def test_a_client_that_ignores_flow_control_is_named(scene: Scene) -> None:
     assert scene.why(consumer="C").cause == "flow_control"
 
 
-def test_two_applications_share_a_durable(scene: Scene) -> None:
+def test_explanation_names_both_clients_of_a_shared_durable(scene: Scene) -> None:
     """If two clients read one consumer, the explanation names both."""
     scene.app.stream(2)
     scene.app.consumer()
@@ -105,7 +109,7 @@ def test_two_applications_share_a_durable(scene: Scene) -> None:
     assert "(`billing`, `audit`)" in scene.why(consumer="C").text
 
 
-def test_publishes_that_are_not_stored(scene: Scene) -> None:
+def test_rejected_and_dropped_publishes_are_explained(scene: Scene) -> None:
     """A rejected or dropped publish is explained by its subject and by its ID, even without a reply subject."""
     scene.app.stream(retention="interest")
     scene.app.send("s.unwanted", Nats_Msg_Id="1")
@@ -119,7 +123,7 @@ def test_publishes_that_are_not_stored(scene: Scene) -> None:
     assert "maximum messages exceeded" in scene.why(subject="t").text
 
 
-def test_a_retry_after_the_window_is_stored_twice(scene: Scene) -> None:
+def test_retry_stored_twice_is_explained_by_the_duplicate_window(scene: Scene) -> None:
     """The explanation of an ID that was stored twice compares the gap with the duplicate window."""
     scene.app.stream()
     scene.app.send("s.a", Nats_Msg_Id="x")
@@ -133,7 +137,9 @@ def test_a_retry_after_the_window_is_stored_twice(scene: Scene) -> None:
     ("pattern", "subject", "why"),
     [("a.*", "a.b.c", "exactly one token"), ("a.>", "a", "at least one more"), ("A.b", "a.b", "case-sensitive")],
 )
-def test_a_near_miss_is_shown(scene: Scene, pattern: str, subject: str, why: str) -> None:
+def test_unrouted_publish_shows_the_almost_matching_subscription(
+    scene: Scene, pattern: str, subject: str, why: str
+) -> None:
     """A publish that reached nobody is explained with the subscription that almost matched."""
     scene.connect("reader").subscribe(pattern)
     scene.app.send(subject)
@@ -144,7 +150,7 @@ def test_a_near_miss_is_shown(scene: Scene, pattern: str, subject: str, why: str
     assert why in miss.text
 
 
-def test_a_client_without_echo_misses_its_own_message(scene: Scene) -> None:
+def test_missed_own_message_is_explained_by_no_echo(scene: Scene) -> None:
     """The publisher's own subscription is not described as missing if the publisher turned echo off."""
     quiet = scene.connect("quiet", echo=False)
     quiet.subscribe("news")
@@ -153,7 +159,7 @@ def test_a_client_without_echo_misses_its_own_message(scene: Scene) -> None:
     assert scene.why(subject="news").cause == "no_echo"
 
 
-def test_a_subscription_came_too_late(scene: Scene) -> None:
+def test_subscription_made_after_the_publish_is_mentioned(scene: Scene) -> None:
     """A subscription that follows the publish is mentioned."""
     scene.app.send("news")
     scene.app.subscribe("news")
@@ -161,7 +167,7 @@ def test_a_subscription_came_too_late(scene: Scene) -> None:
     assert "One matches now" in scene.why(subject="news").text
 
 
-def test_streams_that_are_gone(scene: Scene) -> None:
+def test_missing_stream_is_explained_by_deletion_or_restart(scene: Scene) -> None:
     """A missing stream was deleted by a named client, or was lost in a restart because it had memory storage."""
     scene.app.stream(1, storage="memory")
     scene.app.consumer()
@@ -225,7 +231,7 @@ def test_a_correct_client_gets_no_warning(scene: Scene) -> None:
     assert scene.warnings() == []
 
 
-def test_a_failed_test_sees_the_problems(scene: Scene) -> None:
+def test_failure_summary_lists_blocked_consumer_and_unrouted_publish(scene: Scene) -> None:
     """The summary for a failed test names a blocked consumer and a publish that reached nobody."""
     scene.app.stream(2)
     scene.app.consumer(max_ack_pending=1)
@@ -247,7 +253,7 @@ def test_a_failed_test_sees_the_problems(scene: Scene) -> None:
         (Question(seq=1), "Several streams fit"),
     ],
 )
-def test_a_bad_question_gets_one_sentence(scene: Scene, question: Question, sentence: str) -> None:
+def test_invalid_question_raises_an_error_with_advice(scene: Scene, question: Question, sentence: str) -> None:
     """An incomplete question or an unknown name is answered with what to do."""
     scene.app.stream()
     scene.app.consumer()
@@ -257,8 +263,8 @@ def test_a_bad_question_gets_one_sentence(scene: Scene, question: Question, sent
         explain(scene.recorder, question)
 
 
-def test_traffic_does_not_push_out_a_rare_decision(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The record is bounded, says that it has forgotten, and keeps a deletion while routine decisions are dropped."""
+def test_full_record_drops_routine_decisions_and_keeps_rare_ones(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A full record drops routine decisions, reports that it is incomplete, and still keeps a deletion."""
     monkeypatch.setattr(record, "ROUTINE_MAX", 10)
     scene = Scene()
     scene.app.stream(max_msgs=1)
@@ -273,8 +279,8 @@ def test_traffic_does_not_push_out_a_rare_decision(monkeypatch: pytest.MonkeyPat
     assert scene.why(consumer="C").cause == "consumer_deleted"
 
 
-def test_observing_and_asking_change_nothing() -> None:
-    """A server sends the same bytes with a recorder that is asked at every step, and without a recorder."""
+def test_recording_and_explaining_do_not_change_server_output() -> None:
+    """A server sends the same bytes without a recorder as with a recorder that is queried at every step."""
 
     def transcript(*, is_observed: bool) -> list[object]:
         scene, seen = Scene(), list[object]()

@@ -29,7 +29,7 @@ def test_delayed_messages_fill_max_ack_pending(scene: Scene) -> None:
     assert scene.why(seq=3).text == reason.text
 
 
-def test_an_ack_wait_in_the_wrong_unit(scene: Scene) -> None:
+def test_redeliveries_are_explained_by_a_very_short_ack_wait(scene: Scene) -> None:
     """nats.net 244: a slow handler acknowledges, and copies keep arriving."""
     scene.app.stream(1)
     scene.app.consumer(ack_wait=20 * MILLISECOND)
@@ -44,7 +44,7 @@ def test_an_ack_wait_in_the_wrong_unit(scene: Scene) -> None:
     )
 
 
-def test_a_closed_connection_releases_nothing(scene: Scene) -> None:
+def test_message_held_for_a_closed_client_is_explained(scene: Scene) -> None:
     """nats-server 4716: a worker leaves with a message, and the next worker gets nothing."""
     scene.app.stream(1, retention="workqueue")
     scene.app.consumer(ack_wait=300 * SECOND)
@@ -61,7 +61,7 @@ def test_a_closed_connection_releases_nothing(scene: Scene) -> None:
     assert "delivers it again in 4 min" in reason.text
 
 
-def test_a_subscriber_hides_a_missing_stream(scene: Scene) -> None:
+def test_publish_timeout_is_explained_by_a_plain_subscriber(scene: Scene) -> None:
     """nats-server 8038: a publish times out instead of failing with "no responders"."""
     scene.connect("logger").subscribe("orders.>")
     assert scene.app.send("orders.new") == []
@@ -72,7 +72,7 @@ def test_a_subscriber_hides_a_missing_stream(scene: Scene) -> None:
     assert "`logger`" in reason.text
 
 
-def test_max_deliver_removes_nothing(scene: Scene) -> None:
+def test_stuck_work_queue_message_is_explained_by_max_deliver(scene: Scene) -> None:
     """nats-server 5564: a message stays in a work queue, and nobody receives it."""
     scene.app.stream(1, retention="workqueue")
     scene.app.consumer(max_deliver=3, ack_wait=SECOND)
@@ -82,7 +82,7 @@ def test_max_deliver_removes_nothing(scene: Scene) -> None:
     assert (scene.why(seq=1).cause, scene.why(consumer="C").cause) == ("max_deliver", "max_deliver")
 
 
-def test_an_id_outlives_its_message(scene: Scene) -> None:
+def test_reused_id_of_an_acked_message_is_explained_as_duplicate(scene: Scene) -> None:
     """nats-server 2921: a finished job is published again with its ID, and never arrives."""
     scene.app.stream(retention="workqueue")
     scene.app.consumer()
@@ -96,7 +96,7 @@ def test_an_id_outlives_its_message(scene: Scene) -> None:
     assert "for 2 min, even after the message is acknowledged" in reason.text
 
 
-def test_a_named_consumer_is_not_durable(scene: Scene) -> None:
+def test_missing_named_consumer_is_explained_by_inactivity(scene: Scene) -> None:
     """nats.go 1318: a consumer is first read after six seconds, and stays silent."""
     scene.app.stream(1)
     scene.app.api("CONSUMER.CREATE.S.C", stream_name="S", config={"name": "C", "ack_policy": "explicit"})
@@ -110,7 +110,7 @@ def test_a_named_consumer_is_not_durable(scene: Scene) -> None:
     assert "after 5 s without a pull request or an ack" in reason.text
 
 
-def test_backoff_does_not_apply_to_a_nak(scene: Scene) -> None:
+def test_immediate_redelivery_is_explained_by_nak_ignoring_backoff(scene: Scene) -> None:
     """nats-server 4726: a message returns immediately despite a backoff of 30 seconds."""
     scene.app.stream(1)
     scene.app.consumer(backoff=[30 * SECOND], max_deliver=5)
@@ -120,7 +120,7 @@ def test_backoff_does_not_apply_to_a_nak(scene: Scene) -> None:
     assert (scene.why(seq=1).cause, scene.why(consumer="C").cause) == ("nak_ignores_backoff", "nak_ignores_backoff")
 
 
-def test_a_stream_answers_before_the_service(scene: Scene) -> None:
+def test_pub_ack_in_place_of_a_service_reply_is_explained(scene: Scene) -> None:
     """nats.c 776: a request is answered with a stream's name and a sequence."""
     scene.app.stream()
     scene.connect("service").subscribe("s.ask")
@@ -129,7 +129,7 @@ def test_a_stream_answers_before_the_service(scene: Scene) -> None:
     assert scene.why(subject="s.ask").cause == "stream_answers_first"
 
 
-def test_two_replicas_need_both_servers() -> None:
+def test_failed_publish_to_r2_stream_is_explained_by_lost_quorum() -> None:
     """nats-server 3779: one of three servers is down, and publishes fail."""
     net = cluster()
     recorder = Recorder(lambda: net.now)
@@ -151,7 +151,7 @@ def test_two_replicas_need_both_servers() -> None:
     assert [each.cause for each in answer.history] == ["stored"], "two replicas report one publish"
 
 
-def test_a_filter_matches_no_message(scene: Scene) -> None:
+def test_empty_pull_is_explained_by_a_filter_without_matches(scene: Scene) -> None:
     """nats-server 6099: a consumer filters on a subject that nobody publishes on."""
     scene.app.stream(3)
     scene.app.consumer(filter_subject="s.test")
@@ -163,7 +163,7 @@ def test_a_filter_matches_no_message(scene: Scene) -> None:
     )
 
 
-def test_a_batch_exceeds_the_consumers_limit(scene: Scene) -> None:
+def test_empty_pull_is_explained_by_max_batch(scene: Scene) -> None:
     """nats.java 1194: a fetch only times out."""
     scene.app.stream(3)
     scene.app.consumer(max_batch=1)
@@ -172,7 +172,7 @@ def test_a_batch_exceeds_the_consumers_limit(scene: Scene) -> None:
     assert scene.why(consumer="C").text.endswith("rejected: 409 Exceeded MaxRequestBatch of 1.")
 
 
-def test_a_message_exceeds_max_bytes(scene: Scene) -> None:
+def test_empty_pull_is_explained_by_the_requests_max_bytes(scene: Scene) -> None:
     """nats-server 3165: a consumer never advances."""
     scene.app.stream()
     scene.app.send("s.a", b"x" * 2000)
@@ -182,7 +182,7 @@ def test_a_message_exceeds_max_bytes(scene: Scene) -> None:
     assert scene.why(consumer="C").rule == scene.why(seq=1).rule == "CON-PUL-009"
 
 
-def test_a_work_queue_allows_one_consumer(scene: Scene) -> None:
+def test_second_work_queue_consumer_is_advised_to_share_the_first(scene: Scene) -> None:
     """nats.c 549: the second worker cannot create its consumer."""
     scene.app.stream(retention="workqueue")
     scene.app.consumer("first")
@@ -194,7 +194,7 @@ def test_a_work_queue_allows_one_consumer(scene: Scene) -> None:
     assert "share the existing consumer" in reason.change
 
 
-def test_a_work_queue_needs_the_deliver_policy_all(scene: Scene) -> None:
+def test_rejected_work_queue_consumer_is_advised_to_deliver_all(scene: Scene) -> None:
     """dotnetcore/CAP 1748: a subscription to a work queue fails."""
     scene.app.stream(retention="workqueue")
     scene.app.consumer(deliver_policy="new")
@@ -202,7 +202,7 @@ def test_a_work_queue_needs_the_deliver_policy_all(scene: Scene) -> None:
     assert "deliver policy `all`" in scene.why(connection="app").change
 
 
-def test_a_pull_without_a_consumer(scene: Scene) -> None:
+def test_pull_from_missing_consumer_is_explained_as_never_created(scene: Scene) -> None:
     """nats.java 388: a pull returns an empty message that is not a JetStream message."""
     scene.app.stream(1)
     scene.app.pull()
@@ -210,7 +210,7 @@ def test_a_pull_without_a_consumer(scene: Scene) -> None:
     assert scene.why(consumer="C").cause == "never_created"
 
 
-def test_acks_do_not_shrink_a_limits_stream(scene: Scene) -> None:
+def test_retained_acked_message_is_explained_by_limits_retention(scene: Scene) -> None:
     """ai-dynamo/dynamo 1053: a stream grows although every message is acknowledged."""
     scene.app.stream(1)
     scene.app.consumer()
@@ -220,7 +220,7 @@ def test_acks_do_not_shrink_a_limits_stream(scene: Scene) -> None:
         assert reason.text.endswith("With `limits` retention, an ack removes nothing. The stream has no limit.")
 
 
-def test_an_ack_removes_a_message_from_an_interest_stream(scene: Scene) -> None:
+def test_removal_after_ack_is_explained_by_interest_retention(scene: Scene) -> None:
     """jetstream 427: messages disappear after the ack, although the consumer still exists."""
     scene.app.stream(retention="interest")
     scene.app.consumer()
@@ -230,7 +230,7 @@ def test_an_ack_removes_a_message_from_an_interest_stream(scene: Scene) -> None:
     assert (scene.why(seq=1).cause, scene.why(seq=1).rule) == ("removed_by_consumed", "STR-RET-005")
 
 
-def test_naks_use_up_max_deliver(scene: Scene) -> None:
+def test_message_stuck_after_naks_is_explained_by_max_deliver(scene: Scene) -> None:
     """nats-server 6538: a message stays in an interest stream after its last nak."""
     scene.app.stream(retention="interest")
     scene.app.consumer(max_deliver=2)
@@ -241,7 +241,7 @@ def test_naks_use_up_max_deliver(scene: Scene) -> None:
     assert scene.why(seq=1).cause == "max_deliver"
 
 
-def test_the_first_limit_that_is_reached_applies(scene: Scene) -> None:
+def test_removal_before_max_age_is_explained_by_max_bytes(scene: Scene) -> None:
     """nats-server 6196: a stream with two limits stops growing long before its maximum age."""
     scene.app.stream(20, max_bytes=400, max_age=86_400 * SECOND)
 

@@ -32,7 +32,7 @@ def bucket(scene: Scene, **config: object) -> None:
 
 
 @pytest.mark.parametrize("marker", [0, 60 * SECOND])
-def test_an_expired_key(scene: Scene, marker: int) -> None:
+def test_expired_kv_key_is_explained_by_max_age(scene: Scene, marker: int) -> None:
     """The answer for an expired key names the limit, and says whether watchers were told."""
     bucket(scene, max_age=10 * SECOND, subject_delete_marker_ttl=marker)
     scene.app.send("$KV.b.k", b"v")
@@ -43,7 +43,7 @@ def test_an_expired_key(scene: Scene, marker: int) -> None:
     assert ("Watchers get no update" in reason.text) == (not marker)
 
 
-def test_an_update_drops_the_ttl_of_a_key(scene: Scene) -> None:
+def test_kv_key_that_stops_expiring_is_explained_by_missing_ttl(scene: Scene) -> None:
     """A key stops expiring after an update without a TTL, and the previous revision is gone."""
     bucket(scene, allow_msg_ttl=True)
     for fields in ({}, {}, {"Nats_TTL": "20s"}, {"Nats_TTL": "20s"}):
@@ -63,8 +63,10 @@ def test_an_update_drops_the_ttl_of_a_key(scene: Scene) -> None:
         ({"name": "S", "filter_subject": "s.a"}, "retained", "holds 1 message"),
     ],
 )
-def test_a_source_that_copies_nothing(scene: Scene, source: object, cause: str, words: str) -> None:
-    """A missing origin and a filter without a match are named."""
+def test_empty_source_is_explained_by_missing_origin_or_filter(
+    scene: Scene, source: object, cause: str, words: str
+) -> None:
+    """The explanation names the missing origin, or the filter that matches no message."""
     scene.app.stream(1)
     scene.app.api("STREAM.CREATE.M", name="M", sources=[source])
     scene.server.advance("5s")
@@ -72,13 +74,13 @@ def test_a_source_that_copies_nothing(scene: Scene, source: object, cause: str, 
     assert words in scene.why(stream="M").text
 
 
-def test_a_stream_that_never_stored_anything(scene: Scene) -> None:
+def test_unused_stream_is_explained_as_never_stored(scene: Scene) -> None:
     """The answer for an unused stream lists its subjects, and does not recommend a limit."""
     scene.app.stream()
     assert scene.why(stream="S").cause == "never_stored"
 
 
-def test_a_filter_on_the_subject_before_its_transform(scene: Scene) -> None:
+def test_filter_mismatch_is_explained_by_the_subject_transform(scene: Scene) -> None:
     """A filter that misses because of a subject transform is explained by the transform."""
     scene.app.stream(1, subject_transform={"src": "s.>", "dest": "t.>"})
     scene.app.consumer(filter_subject="s.a")
@@ -89,7 +91,9 @@ def test_a_filter_on_the_subject_before_its_transform(scene: Scene) -> None:
 @pytest.mark.parametrize(
     ("config", "cause"), [({"retention": "interest"}, "no_interest"), ({"max_age": SECOND}, "removed_by_max_age")]
 )
-def test_a_consumer_that_came_too_late(scene: Scene, config: dict[str, object], cause: str) -> None:
+def test_message_removed_before_consumer_creation_is_explained(
+    scene: Scene, config: dict[str, object], cause: str
+) -> None:
     """A consumer's answer names a lost message only if the consumer would have delivered it."""
     scene.app.stream(1, **config)
     scene.server.advance("2s")
@@ -99,7 +103,7 @@ def test_a_consumer_that_came_too_late(scene: Scene, config: dict[str, object], 
     assert [scene.why(consumer=each).cause for each in ("C", "other", "new")] == [cause, "caught_up", "caught_up"]
 
 
-def test_a_queue_group_divides_messages(scene: Scene) -> None:
+def test_queue_group_is_mentioned_once_it_has_two_members(scene: Scene) -> None:
     """A connection's answer names a queue group after the group has a second member."""
     scene.app.subscribe("jobs", queue="q")
     assert scene.why(connection="app").cause == "connected"
@@ -107,7 +111,7 @@ def test_a_queue_group_divides_messages(scene: Scene) -> None:
     assert scene.why(connection="app").cause == "queue_group"
 
 
-def test_the_reply_to_a_request(scene: Scene) -> None:
+def test_responder_is_blamed_only_for_an_unanswered_request(scene: Scene) -> None:
     """A responder is blamed only if it has not replied to the latest request."""
     service = scene.connect("service")
     service.subscribe("svc")
@@ -121,7 +125,7 @@ def test_the_reply_to_a_request(scene: Scene) -> None:
     assert causes(scene, "svc") == ["reply_unheard", "routed"]
 
 
-def test_a_requester_that_may_not_subscribe_to_its_inbox() -> None:
+def test_request_timeout_is_explained_by_denied_inbox_subscription() -> None:
     """A request that times out is explained by the denied subscription to its inbox."""
     scene = Scene(ACCOUNTS)
     scene.app.subscribe("svc")
@@ -129,7 +133,7 @@ def test_a_requester_that_may_not_subscribe_to_its_inbox() -> None:
     assert (scene.why(subject="svc").cause, scene.why(subject="svc").rule) == ("protocol_error", "PRO-PRM-003")
 
 
-def test_a_subscriber_in_another_account() -> None:
+def test_subscriber_in_another_account_is_reported_as_a_near_miss() -> None:
     """The account is inferred before any publish, and a subscriber in another account is the first reason."""
     scene = Scene(ACCOUNTS)
     scene.app.subscribe("news")
@@ -138,15 +142,15 @@ def test_a_subscriber_in_another_account() -> None:
     assert causes(scene, "news") == ["near_miss", "no_receiver"]
 
 
-def test_a_wildcard_is_refused(scene: Scene) -> None:
+def test_question_with_a_wildcard_subject_is_rejected(scene: Scene) -> None:
     """A question with a wildcard does not get the false answer that nothing was published."""
     scene.app.stream(1)
     with pytest.raises(QuestionError, match="has a wildcard"):
         scene.why(subject="s.>")
 
 
-def test_an_abandoned_ordered_consumer(scene: Scene) -> None:
-    """The end of an ordered consumer is routine, and a fault that hit the consumer is the first reason for it."""
+def test_expired_ordered_consumer_is_not_reported_as_suspicious(scene: Scene) -> None:
+    """The expiry of an ordered consumer is routine. If a fault hit the consumer, the fault is the first reason."""
     scene.app.stream(1)
     scene.app.consumer(**ORDERED)
     scene.server.advance("1m")
@@ -158,7 +162,7 @@ def test_an_abandoned_ordered_consumer(scene: Scene) -> None:
 
 @pytest.fixture(scope="module")
 def hub() -> Iterator[LocalHub]:
-    """A process of test servers."""
+    """A hub that runs test servers in this process."""
     with LocalHub() as running:
         yield running
 
@@ -185,7 +189,7 @@ async def create_and_publish(url: str, msg_id: str = "1", *, exists: bool = Fals
         (3, "pause", "server_fault"),
     ],
 )
-def test_a_server_fault_is_named(hub: LocalHub, size: int, fault: str, first: str) -> None:
+def test_server_fault_is_reported_until_it_is_healed(hub: LocalHub, size: int, fault: str, first: str) -> None:
     """A fault that stops the only replica of a stream is part of the answer until the fault ends."""
     with hub.create(size=size) as server:
         asyncio.run(create_and_publish(server.url))
@@ -197,8 +201,8 @@ def test_a_server_fault_is_named(hub: LocalHub, size: int, fault: str, first: st
         assert "server_fault" not in ask(server, stream="S")
 
 
-def test_a_dropped_publish(hub: LocalHub) -> None:
-    """A rule's hit appears in the answers for the subject and for the client."""
+def test_dropped_publish_is_explained_by_the_injected_fault(hub: LocalHub) -> None:
+    """A triggered fault rule appears in the explanations for the subject and for the client."""
     with hub.create() as server:
         server.fault("drop", subject="s")
         asyncio.run(create_and_publish(server.url))
@@ -206,15 +210,15 @@ def test_a_dropped_publish(hub: LocalHub) -> None:
         assert ask(server, connection="shop")[0] == "fault"
 
 
-def test_a_lost_publish_ack(hub: LocalHub) -> None:
-    """A rule that lets the publish through is still the first reason for its subject."""
+def test_lost_pub_ack_is_explained_by_the_injected_fault(hub: LocalHub) -> None:
+    """A fault rule that lets the publish through is still the first reason for its subject."""
     with hub.create() as server:
         server.fault("lose_reply", subject="s")
         asyncio.run(create_and_publish(server.url))
         assert ask(server, subject="s")[:3] == ["fault", "routed", "stored"]
 
 
-def test_a_full_disk(hub: LocalHub) -> None:
+def test_failed_write_is_explained_by_the_full_disk(hub: LocalHub) -> None:
     """A full disk is named after a write has failed, and the answer does not claim that the write succeeded."""
     with hub.create() as server:
         asyncio.run(create_and_publish(server.url))
@@ -225,7 +229,7 @@ def test_a_full_disk(hub: LocalHub) -> None:
 
 
 @pytest.mark.parametrize("is_stream_synced", [False, True])
-def test_a_power_failure(hub: LocalHub, is_stream_synced: bool) -> None:  # noqa: FBT001
+def test_lost_message_is_explained_by_the_power_failure(hub: LocalHub, is_stream_synced: bool) -> None:  # noqa: FBT001
     """A power failure explains a lost message, even after another message has taken its sequence."""
     with hub.create(frozen=True) as server:
         if is_stream_synced:

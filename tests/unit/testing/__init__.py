@@ -1,1 +1,1 @@
-"""What tests are made with is tested too."""
+"""Tests of the test utilities in ``refjs.testing``."""

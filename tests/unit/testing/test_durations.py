@@ -14,7 +14,7 @@ FORMS = pytest.mark.parametrize("duration", ["1m30s", timedelta(seconds=90)])
 
 
 @FORMS
-def test_all_forms_mean_the_same(duration: Duration) -> None:
+def test_string_and_timedelta_give_the_same_duration(duration: Duration) -> None:
     """A string or a timedelta has one meaning everywhere, and each function keeps its unit for numbers."""
     server, bench = VirtualServer(now=0), Workbench()
     server.advance(duration)
@@ -28,7 +28,9 @@ def test_all_forms_mean_the_same(duration: Duration) -> None:
 
 
 @FORMS
-def test_the_in_process_server_converts(duration: Duration, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_in_process_server_advances_by_a_string_or_timedelta(
+    duration: Duration, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """The server's clock moves by the duration in nanoseconds."""
     skipped: list[int] = []
     with InProcessServer() as server:
@@ -38,7 +40,7 @@ def test_the_in_process_server_converts(duration: Duration, monkeypatch: pytest.
 
 
 @FORMS
-def test_workbench_settings_and_naks(duration: Duration) -> None:
+def test_workbench_accepts_durations_in_settings_and_naks(duration: Duration) -> None:
     """Durations in settings and in a nak take effect, and other strings stay strings."""
     bench = Workbench()
     bench.stream("S", "s", max_age="5m", description="1s", consumer_limits={"inactive_threshold": "1h"})
@@ -70,7 +72,7 @@ def test_conversions_are_exact() -> None:
 
 
 @pytest.mark.parametrize("text", ["", "30", "1d", "30 s"])
-def test_a_bad_string_is_refused(text: str) -> None:
+def test_invalid_duration_string_is_rejected(text: str) -> None:
     """The error shows the expected form."""
     with pytest.raises(ValueError, match='such as "30s"'):
         VirtualServer().advance(text)

@@ -1,4 +1,4 @@
-"""The server in a test's process."""
+"""``InProcessServer``, which runs a server inside the test's process."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ import pytest
 from refjs.testing import SECOND, InProcessServer
 
 
-def test_a_client_that_has_gone_is_sent_nothing(caplog: pytest.LogCaptureFixture) -> None:
-    """A client that closed its connection before the clock moves gets no pings, of which asyncio would warn."""
+def test_advancing_the_clock_sends_no_pings_to_closed_clients(caplog: pytest.LogCaptureFixture) -> None:
+    """A client that disconnected before the clock advances gets no pings, which would make asyncio log warnings."""
     with InProcessServer() as server, caplog.at_level(logging.WARNING, "asyncio"):
         for _ in range(5):
             with socket.create_connection(("127.0.0.1", server.port)) as client:
-                client.sendall(b"CONNECT {}\r\nPING\r\n")  # the answers are never read
+                client.sendall(b"CONNECT {}\r\nPING\r\n")  # The responses are never read.
             server.advance(3600 * SECOND)
     assert caplog.messages == []

@@ -1,4 +1,4 @@
-"""The oracle for programs in other languages: a line in, a line out, and time moves when it is asked to."""
+"""The oracle for programs in other languages: one JSON line in, one line out, and a clock that moves on request."""
 
 from __future__ import annotations
 
@@ -28,13 +28,13 @@ EXTRAS: Final = ("bcrypt", "cryptography", "h11", "jsonschema", "msgspec", "nacl
 
 
 def ask(oracle: Oracle, op: str, **members: object) -> Answer:
-    """Return the answer to a question as programs see it."""
+    """Return the answer to a question after a round trip through JSON."""
     answer: Answer = json.loads(json.dumps(oracle.answer(json.dumps({"op": op, **members}).encode())))
     return answer
 
 
 def connected(*ops: str) -> Oracle:
-    """Return an oracle with a connection, and a stream ``S`` for ``s.>`` on disk."""
+    """Return an oracle with a connection and a file stream ``S`` on ``s.>``."""
     oracle = Oracle()
     for op in ops or ("connect",):
         ask(oracle, op)
@@ -42,8 +42,8 @@ def connected(*ops: str) -> Oracle:
     return oracle
 
 
-def test_the_transcript_on_the_page_is_what_comes() -> None:
-    """Each question on the page gets the answer that stands below it."""
+def test_documented_transcript_matches_the_actual_answers() -> None:
+    """Each question in the documentation gets the answer that is shown below it."""
     oracle = Oracle()
     pairs = re.findall(r"^> (.*)\n< (.*)$", PAGE, re.MULTILINE)
     assert len(pairs) > 5
@@ -52,8 +52,8 @@ def test_the_transcript_on_the_page_is_what_comes() -> None:
         assert re.fullmatch(re.escape(expected).replace(r"\.\.\.", ".*"), seen), seen
 
 
-def test_the_page_has_every_question() -> None:
-    """The table lists each op with its members."""
+def test_docs_list_every_operation_and_its_fields() -> None:
+    """The table in the documentation lists each op with its fields."""
     reported = dict(re.findall(r"^\| `(\w+)` \| (.*?) \|", PAGE, re.MULTILINE))
     words = {"bytes": _SENT, "headers": ("headers", "header_block")}
     for op, members in OPS.items():
@@ -114,8 +114,8 @@ def test_the_page_has_every_question() -> None:
         (b'{"op":"new","as":"1.0"}', "There is no profile for release '1.0': known are 2.10.25 to "),
     ],
 )
-def test_nonsense_gets_a_sentence(line: bytes, complaint: str) -> None:
-    """A question that makes no sense is answered by one sentence alone, and changes nothing."""
+def test_invalid_request_gets_an_error_and_changes_nothing(line: bytes, complaint: str) -> None:
+    """An invalid question gets only a one-sentence error, and changes nothing."""
     oracle = connected("connect")
     ask(oracle, "open", on="raw")
     answer = oracle.answer(line)
@@ -136,8 +136,8 @@ _QUESTIONS: Final = st.sampled_from(sorted(OPS)).flatmap(
 
 @given(st.lists(st.one_of(st.binary(), _QUESTIONS.map(lambda question: json.dumps(question).encode())), max_size=8))
 @pytest.mark.long
-def test_any_line_gets_an_answer(lines: list[bytes]) -> None:
-    """Whatever is asked, the answer is an answer or a sentence, and no fault of the server."""
+def test_arbitrary_input_causes_no_internal_error(lines: list[bytes]) -> None:
+    """Every line gets a normal answer or an error message, and never reveals a bug in the server."""
     oracle = connected()
     for line in lines:
         answer = json.loads(json.dumps(oracle.answer(line)))
@@ -145,7 +145,7 @@ def test_any_line_gets_an_answer(lines: list[bytes]) -> None:
         assert "bug in refjs" not in answer.get("error", "")
 
 
-def test_each_client_gets_what_is_for_it() -> None:
+def test_messages_are_reported_per_connection_and_subscription() -> None:
     """An answer names the connection and the subscription of each message, with headers, reply and payload."""
     oracle = connected()
     ask(oracle, "connect", on="d")
@@ -163,8 +163,8 @@ def test_each_client_gets_what_is_for_it() -> None:
     assert ask(oracle, "pub", subject="news.a", on="d")["sent"] == []
 
 
-def test_an_error_and_the_end_are_told() -> None:
-    """A payload above the limit brings the server's error, and the end of the connection, whose name is free then."""
+def test_max_payload_violation_reports_the_error_and_the_close() -> None:
+    """An oversized payload gives the server's error and closes the connection. Its name can then be reused."""
     oracle = connected()
     assert ask(oracle, "pub", subject="a", text="x", repeat=(1 << 20) + 1)["sent"] == [
         {"at": 0, "on": "c", "error": "Maximum Payload Violation"},
@@ -174,7 +174,7 @@ def test_an_error_and_the_end_are_told() -> None:
 
 
 def test_a_raw_connection_shows_all_bytes() -> None:
-    """INFO, PONG and PING are seen as they came; a client that is not raw answers PING by itself."""
+    """A raw connection shows INFO, PONG and PING unchanged. Other connections answer PING automatically."""
     oracle = Oracle()
     ask(oracle, "new", ping_interval="2m")
     ask(oracle, "connect")
@@ -187,8 +187,8 @@ def test_a_raw_connection_shows_all_bytes() -> None:
     assert ask(oracle, "pub", subject="a")["next"] == 8 * MINUTE
 
 
-def test_a_restart_keeps_what_is_on_disk() -> None:
-    """Connections end, a stream on disk stays, one in memory is gone, and time has passed."""
+def test_restart_keeps_file_streams_and_drops_memory_streams() -> None:
+    """A restart closes connections, keeps a file stream, drops a memory stream and advances the clock."""
     oracle = connected()
     ask(oracle, "request", subject="s.a")
     ask(oracle, "request", subject="$JS.API.STREAM.CREATE.M", json={"name": "M", "storage": "memory"})
@@ -200,8 +200,8 @@ def test_a_restart_keeps_what_is_on_disk() -> None:
     assert json.loads(ask(oracle, "request", subject="s.a")["sent"][0]["text"])["seq"] == 2
 
 
-def test_servers_have_clocks_and_releases_of_their_own() -> None:
-    """Each name stands for a server; ``new`` replaces it by an empty one of another release."""
+def test_named_servers_have_independent_clocks_and_releases() -> None:
+    """Each name refers to its own server. ``new`` replaces it with an empty server of the chosen release."""
     oracle = connected()
     ask(oracle, "new", server="old", **{"as": "2.10.25"})
     info = json.loads(ask(oracle, "open", server="old")["sent"][0]["text"].removeprefix("INFO "))
@@ -214,8 +214,8 @@ def test_servers_have_clocks_and_releases_of_their_own() -> None:
 
 
 @pytest.mark.long
-def test_a_wait_without_end_ends() -> None:
-    """So many heartbeats end a wait early, and the clock shows how far it came."""
+def test_wait_stops_early_after_too_many_timers() -> None:
+    """Too many heartbeats end a wait early, and the clock shows how far it advanced."""
     oracle = connected()
     config = {"durable_name": "C", "ack_policy": "none", "deliver_subject": "d", "idle_heartbeat": SECOND}
     ask(oracle, "sub", subject="d")
@@ -231,7 +231,7 @@ def test_a_wait_without_end_ends() -> None:
 
 @contextmanager
 def running(*words: str) -> Iterator[subprocess.Popen[bytes]]:
-    """Run the command without the packages that extras bring."""
+    """Run the command without the packages that the extras install."""
     program = (
         f"import sys; sys.modules.update(dict.fromkeys({EXTRAS})); from refjs.cli.main import main; sys.exit(main())"
     )
@@ -242,8 +242,8 @@ def running(*words: str) -> Iterator[subprocess.Popen[bytes]]:
         yield process
 
 
-def test_a_line_is_answered_at_once() -> None:
-    """Each line is answered before the next one is written, also one that is too long; the end of input ends it all."""
+def test_command_answers_each_line_without_buffering() -> None:
+    """Each line, even an overlong one, is answered before the next is written. The command exits at end of input."""
     with running("--as", "2.12.8") as process:
         assert process.stdin is not None
         assert process.stdout is not None
@@ -256,13 +256,13 @@ def test_a_line_is_answered_at_once() -> None:
         assert '"version":"2.12.8"' in answers[0]["sent"][0]["text"]
         assert [set(answer) for answer in answers[1:]] == [{"error"}] * 3
         assert answers[2] == {"error": f"A line must not be longer than {SIZE_MAX} bytes."}
-        out, err = process.communicate(b'{"op":"wait"}')  # the last line needs no end
+        out, err = process.communicate(b'{"op":"wait"}')  # The last line needs no newline.
         assert (json.loads(out)["now"], err, process.returncode) == (0, b"", 0)
 
 
-def test_an_interrupt_ends_it_quietly() -> None:
+def test_ctrl_c_exits_without_a_traceback() -> None:
     """Ctrl-C ends the command without a traceback."""
-    signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell in the background has its children ignore it
+    signal.signal(signal.SIGINT, signal.default_int_handler)  # Background jobs of a shell ignore SIGINT.
     with running() as process:
         assert process.stdin is not None
         assert process.stdout is not None
@@ -274,8 +274,8 @@ def test_an_interrupt_ends_it_quietly() -> None:
         assert process.returncode == 130
 
 
-def test_an_unknown_release_is_named() -> None:
-    """The command refuses a release that has no profile, in one sentence."""
+def test_unknown_release_is_rejected() -> None:
+    """The command rejects a release that has no profile with a one-line error."""
     with running("--as", "3.0.0") as process:
         _, err = process.communicate()
     assert process.returncode == 2

@@ -1,4 +1,4 @@
-"""The fixtures that refjs gives to other projects' tests."""
+"""The pytest fixtures that refjs provides to other projects."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ pytest_plugins = ["refjs.testing.plugin"]
 ROOT: Final = Path(__file__).parents[3]
 
 
-def test_a_real_port(refjs_server: InProcessServer) -> None:
-    """The official client works against the fixture, whose clock moves when told to."""
+def test_server_fixture_serves_nats_py_with_a_controllable_clock(refjs_server: InProcessServer) -> None:
+    """The official client works against the fixture, and the test can advance the server's clock."""
 
     async def scenario() -> None:
         client = await nats.connect(refjs_server.url)
@@ -39,13 +39,13 @@ def test_a_real_port(refjs_server: InProcessServer) -> None:
     assert "Listening for client connections" in refjs_server.log
 
 
-def test_virtual_time(virtual_server: VirtualServer) -> None:
+def test_virtual_server_fixture_sends_info_without_a_socket(virtual_server: VirtualServer) -> None:
     """A virtual server greets a client without any socket."""
     assert virtual_server.connect().receive().startswith(b"INFO ")
 
 
 def run_pytest(folder: Path, test: str, before: str = "pass") -> subprocess.CompletedProcess[str]:
-    """Run ``test`` as a project of its own, which has refjs installed, after the statements ``before``."""
+    """Run ``test`` as a separate project that has refjs installed, after the statements ``before``."""
     (folder / "test_project.py").write_text(test)
     program = f"import sys; {before}; import pytest; sys.exit(pytest.main(['-q', '-p', 'no:cacheprovider']))"
     environment = {**os.environ, "PYTHONPATH": str(ROOT)}
@@ -54,16 +54,16 @@ def run_pytest(folder: Path, test: str, before: str = "pass") -> subprocess.Comp
     )
 
 
-def test_who_uses_no_fixture_pays_for_none(tmp_path: Path) -> None:
-    """pytest starts with the plugin alone, and without any package that an extra brings."""
+def test_plugin_imports_nothing_else_until_a_fixture_is_used(tmp_path: Path) -> None:
+    """pytest loads only the plugin itself, and no package that an extra installs."""
     loaded = "sorted(name for name in sys.modules if name.split('.')[0] == 'refjs')"
     expected = ["refjs", "refjs.lazy_names", "refjs.testing", "refjs.testing.plugin"]
     ran = run_pytest(tmp_path, f"import sys\ndef test_it() -> None:\n    assert {loaded} == {expected}\n")
     assert (ran.returncode, ran.stderr) == (0, ""), ran.stdout
 
 
-def test_a_missing_extra_is_named(tmp_path: Path) -> None:
-    """The real server says in one sentence which extra it needs; the virtual one needs none."""
+def test_fixture_error_names_the_missing_extra(tmp_path: Path) -> None:
+    """``refjs_server`` says in one sentence which extra it needs. ``virtual_server`` needs none."""
     test = "def test_real(refjs_server): pass\ndef test_virtual(virtual_server): assert virtual_server.connect()\n"
     without_extras = "sys.modules.update(dict.fromkeys(['bcrypt', 'cryptography', 'h11', 'nacl', 'uvloop', 'wsproto']))"
     ran = run_pytest(tmp_path, test, before=without_extras)

@@ -1,4 +1,4 @@
-"""The server in virtual time answers as a server does, and its clock moves only when told to."""
+"""``VirtualServer`` responds like a real server, and its clock advances only on request."""
 
 from __future__ import annotations
 
@@ -21,15 +21,15 @@ def ask(client: VirtualClient, subject: str, value: object) -> dict[str, object]
 
 
 def joined(server: VirtualServer) -> VirtualClient:
-    """Return a client past its handshake."""
+    """Return a client that has completed its handshake."""
     client = server.connect()
     client.send(CONNECT)
     client.receive()
     return client
 
 
-def test_info_comes_first() -> None:
-    """A connection is greeted with INFO, and a PING with a PONG."""
+def test_new_connection_gets_info_and_ping_gets_pong() -> None:
+    """A new connection receives INFO, and a PING is answered with a PONG."""
     client = VirtualServer(BrokerOptions(server_name="one")).connect()
     info = client.receive()
     assert info.startswith(b'INFO {"server_id":')
@@ -39,8 +39,8 @@ def test_info_comes_first() -> None:
     assert client.receive().startswith(b"PONG\r\n")
 
 
-def test_clients_talk() -> None:
-    """What one client publishes arrives at another, once."""
+def test_published_message_reaches_a_subscriber_once() -> None:
+    """A message from one client arrives exactly once at another."""
     server = VirtualServer()
     alice, bob = joined(server), joined(server)
     bob.send(b"SUB news.* 1\r\n")
@@ -49,8 +49,8 @@ def test_clients_talk() -> None:
     assert bob.receive() == b""
 
 
-def test_a_violation_ends_a_client() -> None:
-    """Who breaks the protocol is told, closed and forgotten; the others are not."""
+def test_protocol_violation_closes_only_that_client() -> None:
+    """A client that violates the protocol gets an error and is closed. Other clients are unaffected."""
     server = VirtualServer()
     good, bad = joined(server), joined(server)
     bad.send(b"NONSENSE\r\n")
@@ -63,8 +63,8 @@ def test_a_violation_ends_a_client() -> None:
     assert good.receive().startswith(b"PONG\r\n")
 
 
-def test_time_moves_only_when_told() -> None:
-    """A message that expires is there until its time has come, and gone then."""
+def test_messages_expire_only_as_the_clock_is_advanced() -> None:
+    """A message stays until the clock passes its maximum age, and is then removed."""
     server = VirtualServer()
     client = joined(server)
     ask(client, "STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "storage": "memory", "max_age": 10 * SECOND})
@@ -82,8 +82,8 @@ def test_time_moves_only_when_told() -> None:
     assert server.now == EPOCH + 11 * SECOND
 
 
-def test_a_silent_client_is_dropped() -> None:
-    """A client that answers no PING is closed after as many intervals as the options say."""
+def test_client_that_ignores_pings_is_closed() -> None:
+    """A client that answers no PING is closed after the configured number of intervals."""
     server = VirtualServer(BrokerOptions(ping_interval=MINUTE, ping_max=2))
     client = joined(server)
     server.advance(10 * MINUTE)
@@ -92,7 +92,7 @@ def test_a_silent_client_is_dropped() -> None:
 
 
 def test_the_same_seed_gives_the_same_bytes() -> None:
-    """Two servers of one seed that are told the same say the same; another seed says something else."""
+    """Two servers with the same seed and input give the same output. Another seed gives different output."""
 
     def run(seed: int) -> bytes:
         server = VirtualServer(seed=seed)
@@ -107,8 +107,8 @@ def test_the_same_seed_gives_the_same_bytes() -> None:
     assert run(1) != run(2)
 
 
-def test_a_restart_keeps_what_the_disk_holds() -> None:
-    """After a restart clients are gone, and a stream on disk is there with its messages."""
+def test_restart_closes_clients_and_keeps_file_streams() -> None:
+    """After a restart, clients are disconnected and a file stream still has its messages."""
     server = VirtualServer(disk=MemoryDisk())
     client = joined(server)
     ask(client, "STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "storage": "file"})

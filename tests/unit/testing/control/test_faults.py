@@ -30,7 +30,7 @@ async def leader(shop: Shop) -> str:
     return str(info and info.leader)
 
 
-def test_the_names_agree_with_the_table_and_the_simulator() -> None:
+def test_fault_names_match_the_operation_table_and_the_simulator() -> None:
     """The table offers every action, and each server fault has the name that the simulator gives it."""
     assert tuple(Action) == ACTIONS
     handlers = [name for name, each in OPERATIONS.items() if "outages" in each.handler]
@@ -52,7 +52,7 @@ def test_the_names_agree_with_the_table_and_the_simulator() -> None:
         ("$JS.API", ("api", "", "", 0)),
     ],
 )
-def test_a_subject_names_its_stream_and_consumer(subject: str, expected: tuple[str, str, str, int]) -> None:
+def test_subject_is_parsed_into_kind_stream_and_consumer(subject: str, expected: tuple[str, str, str, int]) -> None:
     """Rules find the kind, the stream and the consumer in every form of subject."""
     seen = from_client(subject.encode())
     assert (seen.kind, seen.stream, seen.consumer, seen.seq) == expected
@@ -72,7 +72,9 @@ def test_a_subject_names_its_stream_and_consumer(subject: str, expected: tuple[s
     ],
 )
 @coroutine
-async def test_a_rule_selects_messages(refjs_async: AsyncControl, fields: dict[str, Any], stored: str) -> None:
+async def test_drop_rule_hits_exactly_the_selected_messages(
+    refjs_async: AsyncControl, fields: dict[str, Any], stored: str
+) -> None:
     """A rule drops exactly the messages that its conditions select, and counts them."""
     shop = await Shop.open(refjs_async)
     await refjs_async.fault("drop", **fields)
@@ -85,7 +87,7 @@ async def test_a_rule_selects_messages(refjs_async: AsyncControl, fields: dict[s
 
 
 @coroutine
-async def test_a_seed_repeats_the_chances(refjs_async: AsyncControl) -> None:
+async def test_same_seed_drops_the_same_messages(refjs_async: AsyncControl) -> None:
     """The same seed selects the same messages, and another seed selects others."""
     shop, runs = await Shop.at(refjs_async.url), []
     for seed in (1, 1, 2):
@@ -123,7 +125,7 @@ async def test_a_rule_that_never_matched_shows_its_nearest_miss(refjs_async: Asy
     ],
 )
 @coroutine
-async def test_lost_and_duplicated_messages(
+async def test_dropped_ack_or_delivery_redelivers_and_duplicate_arrives_twice(
     refjs_async: AsyncControl, action: str, on: str, deliveries: list[int]
 ) -> None:
     """A lost ack or delivery causes one redelivery, and a duplicate arrives twice."""
@@ -138,7 +140,7 @@ async def test_lost_and_duplicated_messages(
 
 @pytest.mark.parametrize(("on", "stored"), [("publish", 0), ("reply", 1)])
 @coroutine
-async def test_a_delay_follows_the_test_clock(refjs_async: AsyncControl, on: str, stored: int) -> None:
+async def test_delayed_message_arrives_on_the_test_clock(refjs_async: AsyncControl, on: str, stored: int) -> None:
     """A delayed message arrives when the clock reaches the end of the delay."""
     shop = await Shop.open(refjs_async)
     await refjs_async.fault("delay", on=on, duration="1m", limit=1)
@@ -150,7 +152,7 @@ async def test_a_delay_follows_the_test_clock(refjs_async: AsyncControl, on: str
 
 
 @coroutine
-async def test_a_refusal_has_the_given_error(refjs_async: AsyncControl) -> None:
+async def test_refuse_rule_returns_the_configured_error(refjs_async: AsyncControl) -> None:
     """A refused request gets the chosen API error, or no responders, and has no effect."""
     shop = await Shop.open(refjs_async)
     await refjs_async.fault("refuse", error=10077, nth=1)
@@ -170,7 +172,9 @@ async def test_a_refusal_has_the_given_error(refjs_async: AsyncControl) -> None:
     ("action", "stored"), [("disconnect", 0), ("lose_reply", 1), ("crash_before_write", 0), ("crash_after_write", 1)]
 )
 @coroutine
-async def test_a_publish_without_an_ack(refjs_hub: Control, size: int, action: str, stored: int) -> None:
+async def test_fault_without_a_pub_ack_stores_the_message_by_its_action(
+    refjs_hub: Control, size: int, action: str, stored: int
+) -> None:
     """The publisher gets no ack, and the action decides whether the message is stored."""
     async with await refjs_hub.aio.create(size=size, frozen=True) as server:
         shop = await Shop.open(server)
@@ -207,7 +211,7 @@ async def test_only_a_power_failure_loses_unsynced_data(
 
 @coroutine
 async def test_a_paused_server_catches_up(refjs_async: AsyncControl) -> None:
-    """A paused server handles its input in order after the pause, also from a client that has left."""
+    """A paused server handles its input in order after the pause, even from a client that has disconnected."""
     shop, other = await Shop.open(refjs_async), await Shop.at(refjs_async.url)
     await refjs_async.pause(duration="1m")
     await other.nc.publish("orders.last_words")
@@ -233,7 +237,7 @@ async def test_a_full_disk_stops_jetstream_until_it_is_healed(refjs_async: Async
 
 
 @coroutine
-async def test_a_disk_with_a_capacity_refuses_publishes_until_it_is_healed(refjs_async: AsyncControl) -> None:
+async def test_disk_at_its_capacity_rejects_publishes_until_healed(refjs_async: AsyncControl) -> None:
     """The publisher gets an error, and keeps its connection because the server needs no restart."""
     shop = await Shop.open(refjs_async)
     await shop.order()
@@ -303,10 +307,10 @@ async def test_a_cluster_survives_the_loss_of_its_leader(refjs_async: AsyncContr
         ("hand_over", {}, "hand_over needs a cluster"),
     ],
 )
-def test_a_bad_fault_changes_nothing(
+def test_invalid_fault_is_rejected_and_changes_nothing(
     refjs_sync: Control, operation: str, fields: dict[str, object], sentence: str
 ) -> None:
-    """An invalid fault is refused with one sentence."""
+    """An invalid fault is rejected with a one-sentence error."""
     with pytest.raises(ControlError, match=sentence):
         refjs_sync.call(operation, **fields)
     assert (refjs_sync.faults()["faults"], refjs_sync.status()["members"][0]["state"]) == ([], "up")

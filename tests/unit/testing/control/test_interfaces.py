@@ -65,7 +65,7 @@ def first_reply(url: str, sent: bytes) -> bytes:
 
 
 @pytest.mark.parametrize("name", OPERATIONS)
-def test_the_table_matches_the_handlers_and_the_manual(name: str) -> None:
+def test_operation_table_matches_the_handlers_and_the_docs(name: str) -> None:
     """Each handler accepts exactly its operation's fields, and the reference page lists all of them."""
     operation = OPERATIONS[name]
     handler, takes_hub = handler_of(operation.handler)
@@ -112,7 +112,7 @@ async def test_every_reply_matches_its_schema(refjs_async: AsyncControl) -> None
 
 
 @coroutine
-async def test_control_requests_bypass_the_core(refjs_async: AsyncControl) -> None:
+async def test_control_requests_bypass_subscribers_and_fault_rules(refjs_async: AsyncControl) -> None:
     """No subscriber sees a control request, and no rule affects one."""
     shop = await Shop.at(refjs_async.url)
     everything = await shop.nc.subscribe("$REFJS.>")
@@ -135,7 +135,9 @@ async def test_control_requests_bypass_the_core(refjs_async: AsyncControl) -> No
         (JSON, "OPTIONS", 405),
     ],
 )
-def test_another_origin_cannot_use_http(refjs_sync: Control, headers: dict[str, str], method: str, status: int) -> None:
+def test_cross_origin_http_request_is_rejected(
+    refjs_sync: Control, headers: dict[str, str], method: str, status: int
+) -> None:
     """A request that a foreign page can cause is refused, and the page's own origin is accepted."""
     assert post(refjs_sync.http_url, headers, method=method)[0] == status
     assert post(refjs_sync.http_url, JSON | {"Origin": refjs_sync.http_url})[1]["now"] == "2030-01-01T01:00:00Z"
@@ -143,12 +145,12 @@ def test_another_origin_cannot_use_http(refjs_sync: Control, headers: dict[str, 
 
 @pytest.mark.parametrize("body", [b"{", b"[]", b"\xff", b"[" * 100_000, b'{"duration":' + b"9" * 5000 + b"}"], ids=len)
 def test_a_request_must_be_a_json_object(refjs_sync: Control, body: bytes) -> None:
-    """Malformed JSON gets one sentence."""
+    """Malformed JSON gets the status 400 and a short error message."""
     status, reply = post(refjs_sync.http_url, JSON, body)
     assert (status, reply["error"]["description"][:33]) == (400, "the request must be a JSON object")
 
 
-def test_logins_permissions_and_websockets_are_checked(tmp_path: Path) -> None:
+def test_control_request_needs_a_login_and_publish_permission(tmp_path: Path) -> None:
     """A control request needs a login and a publish permission. Without a token, no WebSocket may send one."""
     users = 'users: [{user: a, password: p}, {user: b, password: p, permissions: {publish: {deny: "$REFJS.>"}}}]'
     config = f"authorization {{ {users} }}\nwebsocket {{ host: 127.0.0.1, port: -1, no_tls: true }}"
@@ -174,7 +176,9 @@ def test_logins_permissions_and_websockets_are_checked(tmp_path: Path) -> None:
         (["--cluster", "nats://127.0.0.1:-1"], "--testing does not support routes"),
     ],
 )
-def test_unsafe_options_are_refused(flags: list[str], sentence: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_testing_mode_rejects_routes_and_public_address_without_token(
+    flags: list[str], sentence: str, capsys: pytest.CaptureFixture[str]
+) -> None:
     """The server does not start on a public address without a token, or with routes."""
     verdict = parse(["--testing", "-p", "-1", *flags])
     assert isinstance(verdict, Run)
@@ -189,7 +193,7 @@ def _guarded(monkeypatch: pytest.MonkeyPatch) -> Iterator[RefjsServer]:
         yield server
 
 
-def test_a_process_with_a_token(guarded: RefjsServer, tmp_path: Path) -> None:
+def test_token_is_required_on_both_interfaces_and_never_logged(guarded: RefjsServer, tmp_path: Path) -> None:
     """Both interfaces need the token, which no log shows. The process survives a reload and exits cleanly."""
     server = connect(guarded.url)
     for url in (guarded.url, server.http_url):
@@ -216,7 +220,9 @@ def test_the_api_is_off_by_default(capsys: pytest.CaptureFixture[str]) -> None:
     assert capsys.readouterr().err.endswith("has no control API; start it with refjs serve --testing\n")
 
 
-def test_the_command_line(refjs_sync: Control, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_ctl_prints_text_or_json_and_has_distinct_exit_codes(
+    refjs_sync: Control, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     """``refjs ctl`` prints text or JSON, handles files, escapes users' text, and has distinct exit codes."""
 
     def ctl(*words: str, url: str = refjs_sync.url) -> tuple[int, str]:
@@ -246,7 +252,7 @@ def test_the_command_line(refjs_sync: Control, tmp_path: Path, capsys: pytest.Ca
 
 
 @pytest.mark.long
-def test_the_tutorial_and_the_report_of_a_failed_test(tmp_path: Path) -> None:
+def test_tutorial_tests_pass_and_the_intended_failure_is_explained(tmp_path: Path) -> None:
     """The tests in the tutorial pass in a new project. The one that is meant to fail is explained."""
     blocks = (ROOT / "docs" / "testing.md").read_text(encoding="utf-8").split("```python\n")[1:]
     (tmp_path / "test_tutorial.py").write_text("\n\n".join(block.partition("```")[0] for block in blocks))

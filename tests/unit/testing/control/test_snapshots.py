@@ -41,7 +41,7 @@ async def test_servers_are_isolated(refjs_async: AsyncControl) -> None:
 @pytest.mark.parametrize("storage", ["file", "memory"])
 @pytest.mark.parametrize("size", [1, 3])
 @coroutine
-async def test_a_snapshot_is_reusable(refjs_hub: Control, tmp_path: Path, size: int, storage: str) -> None:
+async def test_snapshot_can_be_restored_repeatedly(refjs_hub: Control, tmp_path: Path, size: int, storage: str) -> None:
     """Each restore brings back the messages, the duplicate window, the pending acks and the clock."""
     async with await refjs_hub.aio.create(size=size, frozen=True) as server:
         shop = await Shop.open(server, storage=storage)
@@ -80,7 +80,7 @@ async def test_reset_empties_the_server(refjs_async: AsyncControl) -> None:
 
 
 @coroutine
-async def test_a_damaged_snapshot_changes_nothing(refjs_async: AsyncControl, tmp_path: Path) -> None:
+async def test_corrupt_snapshot_file_is_rejected_and_changes_nothing(refjs_async: AsyncControl, tmp_path: Path) -> None:
     """A truncated or changed file is refused, and the snapshot of the same name stays as it was."""
     shop, path = await Shop.open(refjs_async), tmp_path / "file"
     await shop.order()
@@ -113,10 +113,10 @@ async def test_a_damaged_snapshot_changes_nothing(refjs_async: AsyncControl, tmp
         ("rewind", {}, 'there is no operation "rewind"; use one of advance'),
     ],
 )
-def test_a_bad_request_changes_nothing(
+def test_invalid_request_is_rejected_and_changes_nothing(
     refjs_sync: Control, operation: str, fields: dict[str, object], sentence: str
 ) -> None:
-    """An unknown name or an impossible value is refused with one sentence."""
+    """An unknown name or an impossible value is rejected with a one-sentence error."""
     if "of three" not in [each["name"] for each in refjs_sync.servers()["snapshots"]]:
         with refjs_sync.create(size=3) as cluster:
             cluster.snapshot("of three")
@@ -138,13 +138,13 @@ def test_a_deleted_server_is_freed(refjs_hub: Control) -> None:
 
 
 def test_the_number_of_servers_is_limited(refjs_sync: Control, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A suite that never deletes its servers gets a sentence before it runs out of sockets."""
+    """A suite that never deletes its servers gets a clear error before it runs out of sockets."""
     monkeypatch.setattr(hub, "_SANDBOXES_MAX", 1)
     with pytest.raises(ControlError, match="there are already 1 test servers; delete each one"):
         refjs_sync.create()
 
 
-def test_the_disk_loses_only_unsynced_appends() -> None:
+def test_volatile_disk_loses_only_unsynced_appends() -> None:
     """A power failure restores the files of the last fsync, and no write changes the image that a disk started from."""
     image = {"a/old": b"12"}
     disk = VolatileDisk(image)

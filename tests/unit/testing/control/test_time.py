@@ -31,8 +31,8 @@ def mute_client(url: str) -> socket.socket:
 
 @pytest.mark.parametrize("size", [1, 3])
 @coroutine
-async def test_the_reply_lists_what_fired_and_who_was_silent(refjs_hub: Control, size: int) -> None:
-    """Timers fire at their exact times, also in a cluster, and each unanswered delivery is reported."""
+async def test_advance_reports_fired_timers_and_unresponsive_clients(refjs_hub: Control, size: int) -> None:
+    """Timers fire at their exact times, even in a cluster, and each unanswered delivery is reported."""
     async with await refjs_hub.aio.create(size=size, frozen=True, start=START) as server:
         shop = await Shop.open(server, max_age=3600)
         await shop.consume(None, backoff=[10, 60], max_deliver=3)
@@ -49,7 +49,7 @@ async def test_the_reply_lists_what_fired_and_who_was_silent(refjs_hub: Control,
 
 
 @coroutine
-async def test_a_cluster_keeps_its_leaders_through_a_jump(refjs_hub: Control) -> None:
+async def test_cluster_keeps_its_leaders_across_a_clock_jump(refjs_hub: Control) -> None:
     """A long jump causes no election, and every server has the same time."""
     async with await refjs_hub.aio.create(size=3, frozen=True, start=START) as server:
         shop = await Shop.open(server)
@@ -80,7 +80,7 @@ async def test_the_clock_waits_for_a_slow_handler(refjs_async: AsyncControl) -> 
 
 
 @coroutine
-async def test_next_stops_at_each_event(refjs_async: AsyncControl) -> None:
+async def test_next_advances_to_the_first_timer_with_an_effect(refjs_async: AsyncControl) -> None:
     """``next`` moves to the first timer that has an effect, and stays in place if there is none."""
     shop = await Shop.open(refjs_async, max_age=100)
     await shop.order()
@@ -95,7 +95,7 @@ async def test_next_stops_at_each_event(refjs_async: AsyncControl) -> None:
 
 
 @coroutine
-async def test_a_frozen_clock_stops_only_the_data_timers(refjs_async: AsyncControl) -> None:
+async def test_frozen_clock_stops_ack_waits_but_not_pull_expiry_or_heartbeats(refjs_async: AsyncControl) -> None:
     """Pull requests expire and heartbeats arrive in real time, while ack waits stand still until ``unfreeze``."""
     shop = await Shop.open(refjs_async)
     await shop.consume(None, ack_wait=0.01, max_deliver=2)
@@ -152,7 +152,7 @@ def test_pings_stay_on_real_time() -> None:
 
 
 @coroutine
-async def test_an_endless_schedule_stops_at_the_timeout(refjs_async: AsyncControl) -> None:
+async def test_advance_over_a_recurring_schedule_stops_at_its_timeout(refjs_async: AsyncControl) -> None:
     """A jump that needs too many steps fails with the cause, and leaves a working server."""
     shop = await Shop.open(refjs_async, allow_msg_schedules=True)
     await shop.js.publish("orders.cron", headers={"Nats-Schedule": "@every 1s", "Nats-Schedule-Target": "orders.new"})
@@ -193,8 +193,10 @@ async def test_clients_that_never_become_quiet_are_reported(refjs_async: AsyncCo
         ({"to": "9999-01-01T00:00:00Z"}, "the clock must stay between"),
     ],
 )
-def test_an_impossible_time_changes_nothing(refjs_sync: Control, fields: dict[str, object], sentence: str) -> None:
-    """An impossible time is refused with one short sentence."""
+def test_invalid_advance_is_rejected_and_keeps_the_clock(
+    refjs_sync: Control, fields: dict[str, object], sentence: str
+) -> None:
+    """An impossible time is rejected with a short error."""
     with pytest.raises(ControlError, match=sentence) as refusal:
         refjs_sync.call("advance", **fields)
     assert len(str(refusal.value)) < 200
@@ -209,7 +211,7 @@ async def test_a_blocking_advance_is_refused_in_a_coroutine(refjs_sync: Control)
     assert refjs_sync.now() == START
 
 
-def test_python_values_are_converted(refjs_sync: Control) -> None:
+def test_advance_accepts_timedelta_and_datetime(refjs_sync: Control) -> None:
     """A ``timedelta`` is a duration, and a ``datetime`` is a time."""
     refjs_sync.advance(timedelta(days=1, microseconds=1))
     assert refjs_sync.now() == START + timedelta(days=1, microseconds=1)
