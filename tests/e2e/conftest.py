@@ -1,4 +1,4 @@
-"""Each scenario runs on refjs and on the released nats-server, and neither the scenario nor the client knows which."""
+"""Each scenario runs on refjs and on nats-server, and neither the scenario nor the client knows which is in use."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ KINDS = [pytest.param(RefjsServer, id="refjs"), pytest.param(RealServer, id="nat
 
 @pytest.fixture(scope="session", params=KINDS, name="lasting")
 def _lasting(request: pytest.FixtureRequest) -> Iterator[ServerProcess]:
-    """Give one server for all scenarios of its kind; it ends cleanly when they are over."""
+    """Yield one server for all scenarios of its kind. It must exit cleanly after them."""
     with request.param() as server:
         yield server
         assert server.stop() in (0, None), server.log
@@ -27,7 +27,7 @@ def _lasting(request: pytest.FixtureRequest) -> Iterator[ServerProcess]:
 
 @pytest.fixture(name="running")
 def _running(lasting: ServerProcess) -> Iterator[ServerProcess]:
-    """Give a running server, which the test must leave running."""
+    """Yield a running server, which the test must leave running."""
     if not lasting.running:
         lasting.restart()
     yield lasting
@@ -35,14 +35,14 @@ def _running(lasting: ServerProcess) -> Iterator[ServerProcess]:
 
 
 class Stage:
-    """A server without streams, and the official client to it."""
+    """A server without streams, and an official client connected to it."""
 
     def __init__(self, server: ServerProcess) -> None:
         self.server = server
         self.url = server.url
 
     def play(self, scenario: Callable[[Client, JetStreamContext], Awaitable[None]]) -> None:
-        """Connect, run the scenario within its time, and let go of everything."""
+        """Connect, run the scenario within its time limit, and clean up."""
         asyncio.run(asyncio.wait_for(self._play(scenario), SCENARIO_SECONDS))
 
     async def _play(self, scenario: Callable[[Client, JetStreamContext], Awaitable[None]]) -> None:
@@ -54,7 +54,7 @@ class Stage:
             await client.close()
 
     async def connect(self) -> Client:
-        """Return one more connected client; whoever asks closes it."""
+        """Return another connected client, which the caller must close."""
         return await nats.connect(self.url, allow_reconnect=False, connect_timeout=30, error_cb=_ignore)
 
     async def _remove_streams(self, client: Client) -> None:
@@ -64,16 +64,16 @@ class Stage:
 
 
 async def settled(client: Client) -> None:
-    """Return when the server has taken in all that the client asked for.
+    """Return after the server has processed everything that the client has sent.
 
-    Twice, because this client's PING overtakes what it has not yet written.
+    This flushes twice, because the client's PING can overtake data that it has not written yet.
     """
     await client.flush()
     await client.flush()
 
 
 async def _ignore(_error: Exception) -> None:
-    """What the client only reports is not what a scenario is about."""
+    """Ignore the client's asynchronous errors, which the scenarios do not test."""
 
 
 @pytest.fixture

@@ -1,4 +1,4 @@
-"""The guide to mirrors and sources tells the truth about other accounts."""
+"""The cross-account example in the guide to mirrors and sources works."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ GUIDE = Path(__file__).parents[2] / "docs" / "copies.md"
 
 
 def guided() -> tuple[str, dict[str, str]]:
-    """Return the configuration of the guide, and how its example reaches the other account."""
+    """Return the guide's configuration, and the ``external`` block of its example."""
     blocks = re.findall(r"```(\w*)\n(.*?)```", GUIDE.read_text(), re.DOTALL)
     (config,) = [text for kind, text in blocks if not kind]
     external: dict[str, str] = json.loads(blocks[-1][1])["mirror"]["external"]
@@ -30,8 +30,8 @@ SIDES = [pytest.param(RefjsSide, id="refjs"), pytest.param(RealSide, id="nats-se
 @pytest.mark.req("STR-MIR-001", "STR-MIR-013", "STR-SRC-001")
 @pytest.mark.parametrize("kind", SIDES)
 @pytest.mark.parametrize("retention", ["limits", "workqueue"])
-def test_a_stream_of_another_account_is_copied(kind: Kind, retention: str) -> None:
-    """The API is asked under its imported name, and the messages arrive where the other account exports them."""
+def test_stream_of_another_account_is_mirrored(kind: Kind, retention: str) -> None:
+    """The mirror uses the imported API prefix, and receives messages on the subject that the owner exports."""
 
     config, external = guided()
 

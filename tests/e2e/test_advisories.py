@@ -1,4 +1,4 @@
-"""What JetStream says of itself, on both servers, word for word."""
+"""JetStream advisories and metrics are identical on both servers."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ async def _request(client: Client, subject: str, request: object = None) -> Said
 
 
 async def _provoke(client: Client) -> None:
-    """Do one thing of each kind that JetStream reports."""
+    """Trigger one event of each kind that JetStream reports."""
     stream = {"name": "S", "subjects": ["s"], "storage": "memory"}
     await _request(client, "STREAM.CREATE.S", stream)
     await _request(client, "STREAM.UPDATE.S", {**stream, "description": "changed"})
@@ -43,7 +43,7 @@ async def _provoke(client: Client) -> None:
 
 
 async def _listen(server: ServerProcess) -> list[tuple[str, Said]]:
-    """Return what was said, in the order of subjects, without what differs from run to run."""
+    """Return the events sorted by subject, without the values that differ between runs."""
     client = await nats.connect(server.url)
     said: list[tuple[str, Said]] = []
     given_up = asyncio.Event()
@@ -72,8 +72,8 @@ async def _listen(server: ServerProcess) -> list[tuple[str, Said]]:
 @pytest.mark.peer
 @pytest.mark.req("EVT-GEN-001", "EVT-ADV-002", "EVT-ADV-003", "EVT-ADV-005", "EVT-ADV-006", "EVT-ADV-007")
 @pytest.mark.req("EVT-MET-001", "CON-MET-001", "CON-PRG-004", "STR-MDEL-005", "CON-ACK-005", "CON-ACK-008")
-def test_advisories_and_metrics_are_those_of_the_real_server() -> None:
-    """Both servers say the same of the same life of a stream and its consumer."""
+def test_advisories_and_metrics_match_nats_server() -> None:
+    """Both servers publish the same events for the same lifecycle of a stream and its consumer."""
     with RealServer() as real:
         expected = asyncio.run(_listen(real))
     with RefjsServer() as ours:

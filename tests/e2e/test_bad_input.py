@@ -1,4 +1,4 @@
-"""What a peer does wrong costs that peer its connection, and nobody else anything."""
+"""Bad input from a client affects only that client's connection."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ SECONDS = 30.0
 
 
 class Raw:
-    """A socket to the server; ``rest`` is what arrived and was not asked for."""
+    """A socket to the server. ``rest`` holds the data that has arrived but has not been consumed."""
 
     def __init__(self, server: ServerProcess) -> None:
         self.socket = socket.create_connection((server.host, server.port), SECONDS)
@@ -27,7 +27,7 @@ class Raw:
         self.socket.sendall(data)
 
     def until(self, mark: bytes) -> bytes:
-        """Return all up to and including ``mark``; fail where the connection ends before."""
+        """Return the data up to and including ``mark``. Fail if the connection closes first."""
         while mark not in self.rest:
             data = self.socket.recv(65_536)
             assert data, f"closed before {mark!r}; got {self.rest!r}"
@@ -36,11 +36,11 @@ class Raw:
         return head + mark
 
     def to_the_end(self) -> bytes:
-        """Return all that comes before the server closes the connection."""
+        """Return all data that arrives before the server closes the connection."""
         while True:
             try:
                 data = self.socket.recv(65_536)
-            except ConnectionResetError:  # the server closed with bytes of ours unread
+            except ConnectionResetError:  # The server closed the socket with input still unread.
                 return self.rest
             if not data:
                 return self.rest
@@ -50,7 +50,7 @@ class Raw:
         self.socket.close()
 
     def reset(self) -> None:
-        """Drop the connection without a word."""
+        """Drop the connection with a TCP reset."""
         self.socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         self.socket.close()
 
@@ -60,7 +60,7 @@ Connect = Callable[[], Raw]
 
 @pytest.fixture(name="connect")
 def _connect(running: ServerProcess) -> Iterator[Connect]:
-    """Make connections to the server; all are closed after the test."""
+    """Yield a function that opens connections to the server. All are closed after the test."""
     with ExitStack() as stack:
 
         def connect() -> Raw:
@@ -73,7 +73,7 @@ def _connect(running: ServerProcess) -> Iterator[Connect]:
 
 @contextmanager
 def unnoticed(connect: Connect) -> Iterator[None]:
-    """Assert that a healthy client before, and another one after, are served as if nothing were."""
+    """Assert that a client that connects before the block, and one that connects after it, are unaffected."""
     healthy = connect()
     healthy.send(CONNECT + b"SUB healthy 1\r\nPING\r\n")
     healthy.until(b"PONG\r\n")
@@ -103,8 +103,8 @@ VIOLATIONS = [
 
 @pytest.mark.req("PRO-OPS-002", "PRO-OPS-003", "PRO-OPS-011", "PRO-OPS-012", "PRO-OPS-013")
 @pytest.mark.parametrize(("data", "answer"), VIOLATIONS)
-def test_a_violation_ends_the_connection(connect: Connect, data: bytes, answer: bytes) -> None:
-    """Who breaks the protocol is told how, where nats-server tells it, and is disconnected."""
+def test_protocol_violation_closes_only_that_connection(connect: Connect, data: bytes, answer: bytes) -> None:
+    """A client that violates the protocol gets the error, if nats-server sends one, and is disconnected."""
     with unnoticed(connect):
         peer = connect()
         peer.send(data)
@@ -122,8 +122,8 @@ def test_a_violation_ends_the_connection(connect: Connect, data: bytes, answer: 
         CONNECT + b"HPUB a 10 20\r\n",
     ],
 )
-def test_a_dropped_socket(connect: Connect, half: bytes) -> None:
-    """A connection that breaks off anywhere is forgotten."""
+def test_socket_dropped_mid_operation_does_not_affect_others(connect: Connect, half: bytes) -> None:
+    """A connection that closes at any point in an operation does not affect other clients."""
     with unnoticed(connect):
         for leave in (Raw.close, Raw.reset):
             peer = connect()
@@ -131,8 +131,8 @@ def test_a_dropped_socket(connect: Connect, half: bytes) -> None:
             leave(peer)
 
 
-def test_a_subscriber_that_vanishes(connect: Connect) -> None:
-    """Messages for a subscriber whose connection was reset go to the others."""
+def test_reset_subscriber_does_not_affect_other_subscribers(connect: Connect) -> None:
+    """If a subscriber's connection is reset, the other subscribers still receive every message."""
     with unnoticed(connect):
         stays, leaves = connect(), connect()
         for peer in (stays, leaves):
@@ -145,7 +145,7 @@ def test_a_subscriber_that_vanishes(connect: Connect) -> None:
         assert stays.until(b"end\r\n").count(b"MSG vanish 1 1\r\n") == 101
 
 
-def test_bytes_one_at_a_time(connect: Connect) -> None:
+def test_input_sent_byte_by_byte_is_parsed_correctly(connect: Connect) -> None:
     """A client whose bytes arrive one by one is served as any other."""
     peer = connect()
     peer.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
@@ -166,8 +166,10 @@ BROKEN_REQUESTS = [
 
 
 @pytest.mark.parametrize(("subject", "body", "code"), BROKEN_REQUESTS)
-def test_a_broken_api_request(connect: Connect, subject: str, body: bytes, code: int) -> None:
-    """A request that cannot be read or met is answered with its error code, and the connection stays."""
+def test_invalid_api_request_gets_an_error_and_stays_connected(
+    connect: Connect, subject: str, body: bytes, code: int
+) -> None:
+    """A malformed or impossible request gets its error code, and the connection stays open."""
     peer = connect()
     peer.send(CONNECT + b"SUB inbox 1\r\nPUB $JS.API.%b inbox %d\r\n%b\r\n" % (subject.encode(), len(body), body))
     answer = peer.until(b"}\r\n")

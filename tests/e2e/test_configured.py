@@ -1,4 +1,4 @@
-"""Servers as configuration files make them: the same file, the same client, on both servers (CFG-TOP)."""
+"""Configuration files have the same effect on a client on both servers (CFG-TOP)."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ Kind = type[RefjsServer] | type[RealServer]
 
 
 def exchange(server: ServerProcess, said: bytes) -> tuple[dict[str, object], bytes]:
-    """Say something to a server; return its INFO and all that it says until it closes or answers PING."""
+    """Send ``said`` to a server. Return its INFO, and its output until it closes or answers PING."""
     with socket.create_connection((server.host, server.port), timeout=30) as client:
         client.sendall(said)
         answer = b""
@@ -34,8 +34,8 @@ def exchange(server: ServerProcess, said: bytes) -> tuple[dict[str, object], byt
 
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.req("CFG-TOP-008")
-def test_no_header_support(kind: Kind) -> None:
-    """Without headers INFO says so, no_responders is refused, and a message with headers ends the connection."""
+def test_no_header_support_rejects_headers_and_no_responders(kind: Kind) -> None:
+    """INFO reports no header support, no_responders is rejected, and a message with headers closes the connection."""
     with kind(config="no_header_support: true\n", jetstream=False) as server:
         info, _ = exchange(server, b"PING\r\n")
         assert info["headers"] is False
@@ -48,8 +48,8 @@ def test_no_header_support(kind: Kind) -> None:
 
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.req("CFG-TOP-009")
-def test_https_monitoring(kind: Kind, tmp_path: Path) -> None:
-    """The monitoring pages are served by HTTPS with the certificate of the clients' listener."""
+def test_monitoring_is_served_over_https(kind: Kind, tmp_path: Path) -> None:
+    """The monitoring pages are served over HTTPS with the certificate of the client listener."""
     authority = Authority(tmp_path)
     pair = authority.server()
     tls = f'tls {{ cert_file: "{pair.cert_file}", key_file: "{pair.key_file}" }}\n'
@@ -63,8 +63,8 @@ def test_https_monitoring(kind: Kind, tmp_path: Path) -> None:
 
 
 @pytest.mark.req("CFG-CLI-014", "CFG-MQTT-001")
-def test_what_is_not_served_stops_nothing() -> None:
-    """A server with settings that refjs does not serve serves all else, and says once, and in /varz, what it lacks."""
+def test_unsupported_settings_are_reported_and_the_server_still_runs() -> None:
+    """A server with unsupported settings runs normally, logs one warning about them, and lists them in /varz."""
     config = "http: 127.0.0.1:-1\nmqtt { port: -1 }\nprof_port: -1\n"
     with RefjsServer(config=config) as server:
         assert exchange(server, b"PING\r\n")[1] == b"PONG\r\n"
@@ -86,8 +86,8 @@ def test_what_is_not_served_stops_nothing() -> None:
         ("http_port: -1\nhttps_port: -1", "can't specify both HTTP (-1) and HTTPs (-1) ports"),
     ],
 )
-def test_monitoring_that_cannot_be(kind: Kind, text: str, reason: str) -> None:
-    """HTTPS without a certificate, or beside HTTP, is fatal."""
+def test_invalid_https_monitoring_config_fails_startup(kind: Kind, text: str, reason: str) -> None:
+    """HTTPS without a certificate, or together with HTTP, prevents startup."""
     with pytest.raises(ServerNotReadyError) as refused, kind(config=text, jetstream=False):
         pass
     assert f"[FTL] Can't start monitoring: {reason}" in str(refused.value)
@@ -96,8 +96,8 @@ def test_monitoring_that_cannot_be(kind: Kind, text: str, reason: str) -> None:
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.req("CFG-JS-002")
 @pytest.mark.parametrize("strict", [True, False])
-def test_strict(kind: Kind, *, strict: bool) -> None:
-    """A strict JetStream refuses fields that it does not know, another one ignores them."""
+def test_unknown_api_fields_are_rejected_only_in_strict_mode(kind: Kind, *, strict: bool) -> None:
+    """JetStream rejects unknown fields in strict mode, and ignores them otherwise."""
     config = f"jetstream {{ strict: {str(strict).lower()}, store_dir: js }}\n"
     body = b'{"name":"A","subjects":["a"],"nonsense":1}'
     with kind(config=config, jetstream=False) as server:
@@ -139,8 +139,8 @@ max_payload: 2MB
 
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.req("CFG-TOP-001", "CFG-TOP-002", "CFG-TOP-004", "CFG-TOP-005", "CFG-TOP-006", "CFG-TOP-008")
-def test_all_at_once(kind: Kind, tmp_path: Path) -> None:
-    """A file with all that client test programs ask for makes the same server."""
+def test_config_with_many_settings_applies_all_of_them(kind: Kind, tmp_path: Path) -> None:
+    """A file with all the settings that client test suites use has the same effect on both servers."""
     with kind(config=CONFIG % tmp_path, jetstream=False) as server:
         info, _ = exchange(server, b"PING\r\n")
         assert (info["server_name"], info["max_payload"]) == ("MY_NODE", 2 << 20)
@@ -170,8 +170,10 @@ def test_all_at_once(kind: Kind, tmp_path: Path) -> None:
         ("# nothing\n", "config has no values or is empty", 120),
     ],
 )
-def test_what_is_only_warned_of(kind: Kind, text: str, warning: str, interval: int) -> None:
-    """A number where a duration belongs counts as seconds, an empty file as no file; both get one warning."""
+def test_numeric_duration_and_empty_file_only_cause_a_warning(
+    kind: Kind, text: str, warning: str, interval: int
+) -> None:
+    """A bare number for a duration means seconds, and an empty file counts as no file. Each gets one warning."""
     with kind("-m", "-1", config=text) as server:
         reported = [line for line in server.log.splitlines() if warning in line]
         assert len(reported) == 1

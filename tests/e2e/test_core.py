@@ -36,7 +36,7 @@ def test_publish_reaches_subscribers(stage: Stage) -> None:
     stage.play(scenario)
 
 
-def test_order_is_kept(stage: Stage) -> None:
+def test_messages_from_one_publisher_arrive_in_order(stage: Stage) -> None:
     """Messages of one publisher arrive in the order in which they were published."""
 
     async def scenario(client: Client, _js: JetStreamContext) -> None:
@@ -51,7 +51,7 @@ def test_order_is_kept(stage: Stage) -> None:
     stage.play(scenario)
 
 
-def test_request_and_reply(stage: Stage) -> None:
+def test_concurrent_requests_get_their_own_replies(stage: Stage) -> None:
     """A request gets the answer of the service that subscribed to its subject."""
 
     async def scenario(client: Client, _js: JetStreamContext) -> None:
@@ -68,8 +68,8 @@ def test_request_and_reply(stage: Stage) -> None:
     stage.play(scenario)
 
 
-def test_a_request_to_nobody_fails_at_once(stage: Stage) -> None:
-    """A request that nobody can answer is told so by the server, before its timeout."""
+def test_request_without_subscribers_gets_no_responders(stage: Stage) -> None:
+    """The server reports "no responders" for a request without subscribers, before the request times out."""
 
     async def scenario(client: Client, _js: JetStreamContext) -> None:
         with pytest.raises(NoRespondersError):
@@ -78,7 +78,7 @@ def test_a_request_to_nobody_fails_at_once(stage: Stage) -> None:
     stage.play(scenario)
 
 
-def test_a_queue_group_shares(stage: Stage) -> None:
+def test_queue_group_delivers_each_message_to_one_member(stage: Stage) -> None:
     """Each message goes to exactly one member of a queue group, and every member gets some."""
 
     async def scenario(client: Client, _js: JetStreamContext) -> None:
@@ -105,8 +105,8 @@ def test_a_queue_group_shares(stage: Stage) -> None:
     stage.play(scenario)
 
 
-def test_headers_travel(stage: Stage) -> None:
-    """Headers arrive as they were sent, beside the payload."""
+def test_headers_arrive_unchanged(stage: Stage) -> None:
+    """Headers arrive unchanged, together with the payload."""
 
     async def scenario(client: Client, _js: JetStreamContext) -> None:
         subscription = await client.subscribe("with.headers")
@@ -119,7 +119,7 @@ def test_headers_travel(stage: Stage) -> None:
     stage.play(scenario)
 
 
-def test_unsubscribe_after_a_number(stage: Stage) -> None:
+def test_auto_unsubscribe_stops_after_the_limit(stage: Stage) -> None:
     """A subscription limited to two messages gets two of three."""
 
     async def scenario(client: Client, _js: JetStreamContext) -> None:
@@ -139,7 +139,7 @@ def test_unsubscribe_after_a_number(stage: Stage) -> None:
     stage.play(scenario)
 
 
-def test_drain_delivers_what_was_sent(stage: Stage) -> None:
+def test_drain_delivers_the_messages_already_published(stage: Stage) -> None:
     """A drained client still handles every message that was published before."""
 
     async def scenario(client: Client, _js: JetStreamContext) -> None:
@@ -162,7 +162,7 @@ def test_drain_delivers_what_was_sent(stage: Stage) -> None:
     stage.play(scenario)
 
 
-def test_the_largest_payload(stage: Stage) -> None:
+def test_payload_of_exactly_max_payload_is_delivered(stage: Stage) -> None:
     """A payload of exactly ``max_payload`` bytes arrives whole."""
 
     async def scenario(client: Client, _js: JetStreamContext) -> None:
@@ -176,8 +176,8 @@ def test_the_largest_payload(stage: Stage) -> None:
 
 
 @pytest.mark.req("PRO-INF-001")
-def test_the_server_introduces_itself(stage: Stage) -> None:
-    """INFO names the release that is followed, JetStream and headers."""
+def test_info_reports_version_jetstream_and_headers(stage: Stage) -> None:
+    """INFO has the emulated release, and announces JetStream and headers."""
 
     async def scenario(client: Client, _js: JetStreamContext) -> None:
         assert client.connected_server_version.major == 2

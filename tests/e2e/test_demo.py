@@ -45,7 +45,7 @@ def test_the_demo_fails_if_refjs_fails_a_vector(
     assert "refjs failed in part 3" in capsys.readouterr().err
 
 
-def test_an_unusable_folder_is_refused_in_one_sentence(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_unusable_output_folder_fails_with_a_one_line_error(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """The demo starts nothing if it cannot create the folder for its picture."""
     (tmp_path / "file").touch()
 

@@ -41,8 +41,8 @@ def test_publish_is_acknowledged_with_its_sequence(stage: Stage) -> None:
     stage.play(scenario)
 
 
-def test_many_publishes_in_flight(stage: Stage) -> None:
-    """Publishes that do not wait for one another are all stored, each under a sequence of its own."""
+def test_concurrent_publishes_get_distinct_sequences(stage: Stage) -> None:
+    """Concurrent publishes are all stored, each with its own sequence."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
         await js.add_stream(name="MANY", subjects=["many"], storage=StorageType.MEMORY)
@@ -53,8 +53,8 @@ def test_many_publishes_in_flight(stage: Stage) -> None:
     stage.play(scenario)
 
 
-def test_a_duplicate_is_refused_inside_the_window(stage: Stage) -> None:
-    """A second publish with the same message id is not stored and is told the sequence of the first."""
+def test_duplicate_inside_the_window_is_not_stored(stage: Stage) -> None:
+    """A second publish with the same message ID is not stored, and its ack has the sequence of the first."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
         await js.add_stream(name="DEDUP", subjects=["dedup"], storage=StorageType.MEMORY)
@@ -67,8 +67,8 @@ def test_a_duplicate_is_refused_inside_the_window(stage: Stage) -> None:
     stage.play(scenario)
 
 
-def test_expected_sequence_guards_a_publish(stage: Stage) -> None:
-    """A publish that expects another last sequence is refused with the sequence that is."""
+def test_wrong_expected_last_sequence_is_rejected(stage: Stage) -> None:
+    """A publish that expects the wrong last sequence gets an error with the actual one."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
         await js.add_stream(name="GUARD", subjects=["guard"], storage=StorageType.MEMORY)
@@ -80,8 +80,8 @@ def test_expected_sequence_guards_a_publish(stage: Stage) -> None:
     stage.play(scenario)
 
 
-def test_stream_management(stage: Stage) -> None:
-    """A stream is created, described, changed, purged in part, emptied of one message, listed and deleted."""
+def test_stream_can_be_created_updated_purged_listed_and_deleted(stage: Stage) -> None:
+    """Create, info, update, purge by subject, message delete, list and delete all work on a stream."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
         config = StreamConfig(name="MGMT", subjects=["mgmt.*"], storage=StorageType.MEMORY, description="first")
@@ -118,7 +118,7 @@ def test_overlapping_subjects_are_refused(stage: Stage) -> None:
     stage.play(scenario)
 
 
-def test_limits_evict_or_refuse(stage: Stage) -> None:
+def test_full_stream_follows_its_discard_policy(stage: Stage) -> None:
     """A full stream evicts its oldest message, or refuses the new one, as its configuration says."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
@@ -137,8 +137,8 @@ def test_limits_evict_or_refuse(stage: Stage) -> None:
     stage.play(scenario)
 
 
-def test_pull_in_batches(stage: Stage) -> None:
-    """A durable pull consumer hands out every message once, in order, and is done when all are acknowledged."""
+def test_pull_consumer_delivers_each_message_once_in_order(stage: Stage) -> None:
+    """A durable pull consumer delivers every message once and in order, and has nothing pending after the acks."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
         await js.add_stream(name="PULL", subjects=["pull"], storage=StorageType.MEMORY)
@@ -159,7 +159,7 @@ def test_pull_in_batches(stage: Stage) -> None:
     stage.play(scenario)
 
 
-def test_an_empty_stream_makes_a_pull_wait(stage: Stage) -> None:
+def test_waiting_pull_gets_a_message_published_later(stage: Stage) -> None:
     """A pull request that finds nothing is answered by a message that arrives while it waits."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
@@ -175,8 +175,8 @@ def test_an_empty_stream_makes_a_pull_wait(stage: Stage) -> None:
     stage.play(scenario)
 
 
-def test_a_refused_message_comes_back(stage: Stage) -> None:
-    """A message that is refused comes again with its delivery count; one that is terminated does not."""
+def test_nak_redelivers_and_term_does_not(stage: Stage) -> None:
+    """A naked message is redelivered with a higher delivery count. A terminated message is not redelivered."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
         await js.add_stream(name="NAK", subjects=["nak"], storage=StorageType.MEMORY)
@@ -194,7 +194,7 @@ def test_a_refused_message_comes_back(stage: Stage) -> None:
     stage.play(scenario)
 
 
-def test_an_unacknowledged_message_comes_back_in_time(stage: Stage) -> None:
+def test_unacked_message_is_redelivered_after_ack_wait(stage: Stage) -> None:
     """A message that nobody acknowledges within ``ack_wait`` is delivered again."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
@@ -210,8 +210,8 @@ def test_an_unacknowledged_message_comes_back_in_time(stage: Stage) -> None:
     stage.play(scenario)
 
 
-def test_push_to_a_subscription(stage: Stage) -> None:
-    """A push consumer delivers what is stored and what comes after, with sequences and what is still pending."""
+def test_push_consumer_delivers_stored_and_new_messages(stage: Stage) -> None:
+    """A push consumer delivers stored and new messages with their sequences, and then has nothing pending."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
         await js.add_stream(name="PUSH", subjects=["push"], storage=StorageType.MEMORY)
@@ -231,7 +231,7 @@ def test_push_to_a_subscription(stage: Stage) -> None:
     stage.play(scenario)
 
 
-def test_a_queue_of_push_subscribers(stage: Stage) -> None:
+def test_push_queue_group_gets_each_message_once(stage: Stage) -> None:
     """The members of a push consumer's queue group share its messages."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
@@ -269,8 +269,8 @@ def test_an_ordered_consumer_reads_everything(stage: Stage) -> None:
     stage.play(scenario)
 
 
-def test_where_a_consumer_starts(stage: Stage) -> None:
-    """Delivery begins at the first, the last, the next, or a given message, as asked."""
+def test_deliver_policy_selects_the_first_message(stage: Stage) -> None:
+    """Delivery starts at the first message, the last, the last per subject or a given sequence, as configured."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
         await js.add_stream(name="START", subjects=["start.*"], storage=StorageType.MEMORY)
@@ -291,8 +291,8 @@ def test_where_a_consumer_starts(stage: Stage) -> None:
     stage.play(scenario)
 
 
-def test_a_work_queue_empties(stage: Stage) -> None:
-    """A message of a work queue is gone when it was acknowledged, and not before."""
+def test_work_queue_removes_a_message_on_ack(stage: Stage) -> None:
+    """A work queue removes a message when it is acknowledged, and not earlier."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
         config = StreamConfig(
@@ -309,8 +309,8 @@ def test_a_work_queue_empties(stage: Stage) -> None:
     stage.play(scenario)
 
 
-def test_account_info_counts(stage: Stage) -> None:
-    """The account's figures count its streams and consumers."""
+def test_account_info_counts_streams_and_consumers(stage: Stage) -> None:
+    """The account info has the current number of streams and consumers."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
         await js.add_stream(name="ONE", subjects=["one"], storage=StorageType.MEMORY)

@@ -19,14 +19,14 @@ WAIT = 30.0
 
 
 async def next_update(watcher: KeyValue.KeyWatcher) -> KeyValue.Entry | None:
-    """Return the next change; None is the mark that the watcher has shown all there was."""
+    """Return the next update. None marks the end of the initial values."""
     update = await asyncio.wait_for(watcher._updates.get(), WAIT)
     assert update is None or isinstance(update, KeyValue.Entry)
     return update
 
 
 @pytest.mark.req("KV-KEY-001", "KV-PUT-001", "KV-GET-001", "KV-STA-001")
-def test_put_and_get(stage: Stage) -> None:
+def test_get_returns_the_latest_value_and_revision(stage: Stage) -> None:
     """A key holds the value that was put last, and its revision counts every put in the bucket."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
@@ -45,8 +45,8 @@ def test_put_and_get(stage: Stage) -> None:
 
 
 @pytest.mark.req("KV-PUT-002", "KV-PUT-003")
-def test_create_and_update_are_guarded(stage: Stage) -> None:
-    """A key is created once, and updated only by whoever knows its revision."""
+def test_create_and_update_check_the_revision(stage: Stage) -> None:
+    """A key can be created only once, and an update needs its current revision."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
         bucket = await js.create_key_value(bucket="guarded", storage=StorageType.MEMORY)
@@ -62,7 +62,7 @@ def test_create_and_update_are_guarded(stage: Stage) -> None:
 
 
 @pytest.mark.req("KV-DEL-001", "KV-DEL-003", "KV-WAT-002")
-def test_history_delete_and_purge(stage: Stage) -> None:
+def test_delete_keeps_history_and_purge_removes_it(stage: Stage) -> None:
     """Deleting leaves the history, purging removes it, and a deleted key can be created again."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
@@ -82,8 +82,8 @@ def test_history_delete_and_purge(stage: Stage) -> None:
 
 
 @pytest.mark.req("KV-WAT-003")
-def test_keys(stage: Stage) -> None:
-    """The keys of a bucket are those that hold a value now."""
+def test_keys_lists_only_keys_with_a_value(stage: Stage) -> None:
+    """The list of keys has only the keys that currently have a value."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
         bucket = await js.create_key_value(bucket="keys", storage=StorageType.MEMORY)
@@ -98,8 +98,8 @@ def test_keys(stage: Stage) -> None:
 
 
 @pytest.mark.req("KV-WAT-001", "KV-WAT-002")
-def test_watch(stage: Stage) -> None:
-    """A watcher gets what is there, then a mark, then every change."""
+def test_watcher_gets_current_values_then_updates(stage: Stage) -> None:
+    """A watcher gets the current values, then an end marker, then every change."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
         bucket = await js.create_key_value(bucket="watched", storage=StorageType.MEMORY)
@@ -120,8 +120,8 @@ def test_watch(stage: Stage) -> None:
     stage.play(scenario)
 
 
-def test_a_bucket_is_deleted(stage: Stage) -> None:
-    """A deleted bucket is gone, and its name is free."""
+def test_recreated_bucket_is_empty(stage: Stage) -> None:
+    """A deleted bucket's keys are gone, and its name can be used again."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
         bucket = await js.create_key_value(bucket="gone", storage=StorageType.MEMORY)
@@ -135,8 +135,8 @@ def test_a_bucket_is_deleted(stage: Stage) -> None:
 
 
 @pytest.mark.req("KV-CFG-001", "KV-CFG-002", "KV-CFG-005")
-def test_a_bucket_is_a_stream(stage: Stage) -> None:
-    """A bucket is a stream of its own kind, and a list of buckets finds it by its subjects."""
+def test_bucket_is_backed_by_a_stream_with_kv_settings(stage: Stage) -> None:
+    """A bucket is a stream with specific settings, and a list of buckets finds it by its subjects."""
 
     async def scenario(client: Client, js: JetStreamContext) -> None:
         await js.create_key_value(bucket="plain", history=7, storage=StorageType.MEMORY, direct=True)
@@ -156,7 +156,7 @@ def test_a_bucket_is_a_stream(stage: Stage) -> None:
 
 
 @pytest.mark.req("KV-CFG-004")
-def test_a_full_key_lets_its_oldest_value_go(stage: Stage) -> None:
+def test_put_beyond_the_history_drops_the_oldest_value(stage: Stage) -> None:
     """A put beyond a key's history, or into a bucket that is full, replaces that key's oldest value."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
@@ -176,8 +176,8 @@ def test_a_full_key_lets_its_oldest_value_go(stage: Stage) -> None:
 
 
 @pytest.mark.req("KV-CFG-003", "KV-PUT-004")
-def test_a_key_has_a_time_to_live(stage: Stage) -> None:
-    """A bucket that marks what expires takes keys with a time to live, and keeps what they asked for."""
+def test_per_key_ttl_is_accepted_and_stored(stage: Stage) -> None:
+    """A bucket with delete markers accepts keys with a TTL, and stores the TTL header."""
 
     async def scenario(client: Client, js: JetStreamContext) -> None:
         bucket = await js.create_key_value(bucket="short", storage=StorageType.MEMORY)
@@ -200,8 +200,8 @@ def test_a_key_has_a_time_to_live(stage: Stage) -> None:
 
 
 @pytest.mark.req("KV-GET-001", "KV-GET-002", "KV-CNS-001")
-def test_a_key_is_read_directly(stage: Stage) -> None:
-    """A direct get of a key's subject tells stream, subject, sequence and time, and what ended the key."""
+def test_direct_get_of_a_key_returns_its_metadata_headers(stage: Stage) -> None:
+    """A direct get of a key returns its stream, subject, sequence and time, and the operation that deleted it."""
 
     async def scenario(client: Client, js: JetStreamContext) -> None:
         bucket = await js.create_key_value(bucket="direct", storage=StorageType.MEMORY, direct=True)
@@ -227,8 +227,8 @@ def test_a_key_is_read_directly(stage: Stage) -> None:
 
 
 @pytest.mark.req("KV-PRG-001")
-def test_deleted_keys_are_purged(stage: Stage) -> None:
-    """Purging what was deleted leaves the values that are there, and no trace of the others."""
+def test_purge_deletes_removes_only_deleted_keys(stage: Stage) -> None:
+    """Purging deleted keys keeps the live values and removes every message of the deleted keys."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
         bucket = await js.create_key_value(bucket="tidy", history=3, storage=StorageType.MEMORY)
@@ -244,8 +244,8 @@ def test_deleted_keys_are_purged(stage: Stage) -> None:
 
 
 @pytest.mark.req("KV-CFG-006", "STR-SRC-001", "STR-MIR-001")
-def test_a_bucket_is_copied_into_others(stage: Stage) -> None:
-    """A bucket with another one for its source has its keys under its own name; a mirror keeps those of its origin."""
+def test_bucket_can_be_sourced_and_mirrored(stage: Stage) -> None:
+    """A bucket that sources another has the keys under its own subjects. A mirror keeps the origin's subjects."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
         origin = await js.create_key_value(bucket="origin", history=5)
@@ -281,8 +281,8 @@ def test_a_bucket_is_copied_into_others(stage: Stage) -> None:
 
 
 @pytest.mark.req("KV-DEL-002", "STR-SDM-005")
-def test_markers_of_a_server_are_read_as_what_they_say(stage: Stage) -> None:
-    """A key that was removed is deleted, one whose time was over or that was purged is purged."""
+def test_delete_markers_are_read_as_del_or_purge(stage: Stage) -> None:
+    """The marker reason Remove is read as a delete. The reasons Purge and MaxAge are read as a purge."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
         bucket = await js.create_key_value(bucket="marked", storage=StorageType.MEMORY)

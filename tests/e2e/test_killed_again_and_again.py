@@ -1,4 +1,4 @@
-"""A server that is killed at any moment, again and again, keeps every promise that it made to its clients."""
+"""A server that is killed repeatedly at random moments keeps everything that it has acknowledged."""
 
 from __future__ import annotations
 
@@ -18,19 +18,19 @@ from refjs.testing.peer import RefjsServer
 
 IN_FLIGHT: Final = 32
 TROUBLE: Final = (Error, APIError, OSError, asyncio.TimeoutError)
-"""What a client sees of a server that is gone."""
+"""The errors that a client sees when the server is killed."""
 
 
 @final
 class Witness:
-    """What clients were told, to be held against what the server has in the end."""
+    """A record of the acks that clients received, to be compared with the server's final state."""
 
     def __init__(self) -> None:
         self.stored: dict[int, bytes] = {}
-        """By sequence, what was acknowledged."""
+        """The acknowledged payloads, by sequence."""
         self.next = 0
         self.unsure: list[bytes] = []
-        """What was sent and not answered for: it is sent again under the same ID."""
+        """Payloads that were sent but not acknowledged. They are sent again with the same ID."""
         self.floor = 0
         self.consumed = 0
 
@@ -42,7 +42,7 @@ class Witness:
         return b"message %d" % self.next
 
     def acknowledged(self, seq: int, body: bytes) -> None:
-        """Note an answer; one sequence belongs to one message, whenever it is told."""
+        """Record an ack. A sequence must always refer to the same message."""
         assert self.stored.setdefault(seq, body) == body, f"sequence {seq} was given twice"
 
 
@@ -72,7 +72,7 @@ async def publish(url: str, witness: Witness) -> None:
 
 
 async def consume(url: str, witness: Witness) -> None:
-    """Fetch and acknowledge until the server is gone; what it confirmed is settled for good."""
+    """Fetch and acknowledge until the server is killed. A confirmed ack must be permanent."""
     client = await nats.connect(url, allow_reconnect=False, connect_timeout=5)
     js = client.jetstream(timeout=2)
     try:
@@ -94,7 +94,7 @@ async def consume(url: str, witness: Witness) -> None:
 
 
 async def live(server: RefjsServer, witness: Witness, seconds: float) -> None:
-    """Let both clients work, kill the server in the midst of it, and see that nothing but its end was wrong."""
+    """Run both clients, kill the server while they work, and check that they saw no other error."""
     tasks = [asyncio.create_task(work(server.url, witness)) for work in (publish, consume)]
     await asyncio.sleep(seconds)
     server.kill()
@@ -103,11 +103,11 @@ async def live(server: RefjsServer, witness: Witness, seconds: float) -> None:
     if wrong:
         raise wrong[0]
     tasks.clear()
-    gc.collect()  # a client that was cut off while it connected closes its socket now, while there is a loop
+    gc.collect()  # A client that was interrupted while connecting closes its socket now, while the loop exists.
 
 
 async def judge(url: str, witness: Witness) -> None:
-    """Hold what the server has against what it had said."""
+    """Compare the server's state with the acks that it sent."""
     client = await nats.connect(url)
     js = client.jetstream(timeout=5)
     state = (await js.stream_info("KEPT")).state
@@ -127,7 +127,7 @@ async def judge(url: str, witness: Witness) -> None:
 @pytest.mark.parametrize("kills", [5, pytest.param(200, marks=pytest.mark.slow)])
 @pytest.mark.long
 def test_nothing_acknowledged_is_lost(kills: int, tmp_path: Path) -> None:
-    """However often it is killed: acknowledged messages stay, none is there twice, and ack floors never fall."""
+    """After any number of kills, acked messages remain, none is stored twice, and ack floors never decrease."""
     rng, witness = random.Random(kills), Witness()
 
     async def create(url: str) -> None:

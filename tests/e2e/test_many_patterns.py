@@ -21,7 +21,7 @@ WAIT = 30.0
 
 
 async def publish_all(js: JetStreamContext) -> list[str]:
-    """Publish in turns on every subject, and return what was published."""
+    """Publish on every subject in turn, and return the payloads."""
     texts: list[str] = []
     for number in range(ROUNDS):
         for position in PLACES:
@@ -42,7 +42,7 @@ async def drain(pull: JetStreamContext.PullSubscription, count: int) -> list[str
 
 
 def chosen(texts: Sequence[str], *, position: str = "", kind: str = "") -> list[str]:
-    """Return those of a place or of a kind, in their order."""
+    """Return the payloads of one place or one kind, in order."""
     return [text for text in texts if text.startswith(position) and kind in text]
 
 
@@ -51,10 +51,10 @@ async def until(reached: asyncio.Event) -> None:
 
 
 @pytest.mark.req("CON-ORD-001", "CON-CFG-011", "CON-PSH-001", "STR-RET-005")
-def test_push_pull_and_ordered_consumers_side_by_side(stage: Stage) -> None:
-    """With filters that overlap, each consumer of an interest stream gets all that it wants, once and in order.
+def test_overlapping_consumers_each_get_all_their_messages(stage: Stage) -> None:
+    """With overlapping filters, each consumer of an interest stream gets all its messages, once and in order.
 
-    When all who must have acknowledged, the stream is empty.
+    After every consumer has acknowledged its messages, the stream is empty.
     """
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
@@ -98,7 +98,7 @@ def test_push_pull_and_ordered_consumers_side_by_side(stage: Stage) -> None:
 
 @pytest.mark.req("STR-RET-002", "STR-RET-001", "ERR-10099", "ERR-10100")
 def test_a_work_queue_is_shared_by_filters_that_do_not_overlap(stage: Stage) -> None:
-    """Each message of a work queue has one consumer: others, push or pull, may only want what nobody wants yet."""
+    """Each message of a work queue has one consumer, so the filters of push and pull consumers may not overlap."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
         await js.add_stream(

@@ -37,7 +37,7 @@ def check_loop(address: tuple[str, int], loop: Loop, replicas: int) -> None:
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_if_two_streams_source_each_other_then_a_new_client_is_served(kind: type[RefjsServer | RealServer]) -> None:
+def test_server_stays_responsive_if_two_streams_source_each_other(kind: type[RefjsServer | RealServer]) -> None:
     """A standalone server accepts clients while a message circulates."""
     with kind() as server:
         check_loop((server.host, server.port), LOOPS["sources"], 1)
@@ -46,7 +46,7 @@ def test_if_two_streams_source_each_other_then_a_new_client_is_served(kind: type
 @pytest.mark.slow
 @pytest.mark.parametrize("name", LOOPS)
 @pytest.mark.parametrize("replicas", [1, 3])
-def test_if_a_message_circulates_in_a_cluster_then_a_new_client_is_served(name: str, replicas: int) -> None:
+def test_cluster_stays_responsive_during_a_message_loop(name: str, replicas: int) -> None:
     """A cluster accepts clients while a message circulates."""
     with ClusterProcesses() as cluster:
         server = cluster.servers["n1"]
@@ -55,7 +55,7 @@ def test_if_a_message_circulates_in_a_cluster_then_a_new_client_is_served(name: 
 
 
 @pytest.mark.parametrize("size", [1, 3])
-def test_if_a_message_circulates_in_a_test_server_then_a_new_client_is_served(size: int) -> None:
+def test_testing_mode_stays_responsive_during_a_message_loop(size: int) -> None:
     """A test server, which passes the messages of its cluster in memory, also returns to its sockets."""
     with RefjsServer("--testing", jetstream=False) as root, Requester((root.host, root.port)) as control:
         created = json.loads(control.request("$REFJS.create", json.dumps({"size": size, "frozen": True}).encode()))

@@ -22,8 +22,8 @@ SYSTEM: Final = "accounts { $SYS { users: [{user: sys, password: pw}] } }\n"
 
 @pytest.mark.req("EVT-MON-001")
 @pytest.mark.parametrize("kind", KINDS)
-def test_https(kind: type[RealServer | RefjsServer], tmp_path: Path) -> None:
-    """With a certificate, monitoring is served by HTTPS, below the base path, to clients without one."""
+def test_https_monitoring_needs_no_client_certificate(kind: type[RealServer | RefjsServer], tmp_path: Path) -> None:
+    """Monitoring is served over HTTPS under the base path, even to clients without a certificate."""
     pair = Authority(tmp_path).sign("monitor")
     tls = f'tls {{ cert_file: "{pair.cert_file}", key_file: "{pair.key_file}", verify: true }}'
     tls = tls.replace(", verify: true", f', ca_file: "{tmp_path / "ca.pem"}", verify: true')
@@ -45,7 +45,7 @@ def test_https(kind: type[RealServer | RefjsServer], tmp_path: Path) -> None:
         ("http: -1\nhttps: -1", "can't specify both HTTP (-1) and HTTPs (-1) ports"),
     ],
 )
-def test_listeners_that_cannot_be(kind: type[RealServer | RefjsServer], config: str, complaint: str) -> None:
+def test_invalid_https_config_fails_startup(kind: type[RealServer | RefjsServer], config: str, complaint: str) -> None:
     """HTTPS without a certificate, and both listeners at once, keep the server from starting."""
     config = config.replace("-1", '"127.0.0.1:-1"')
     with pytest.raises(ServerNotReadyError) as caught, kind(config=config, jetstream=False):
@@ -54,7 +54,7 @@ def test_listeners_that_cannot_be(kind: type[RealServer | RefjsServer], config: 
 
 
 def reload(server: ServerProcess) -> tuple[list[str], object]:
-    """Ask a server to read its configuration again; return the members of the answer, and its error's code."""
+    """Request a reload, and return the fields of the response and its error code."""
     client = SystemClient(server.port, "sys")
     answer = client.ask("$SYS.REQ.SERVER.PING.IDZ")
     assert isinstance(answer, dict)
@@ -68,8 +68,8 @@ def reload(server: ServerProcess) -> tuple[list[str], object]:
 
 @pytest.mark.req("EVT-REQ-004")
 @pytest.mark.parametrize("kind", KINDS)
-def test_reload(kind: type[RealServer | RefjsServer]) -> None:
-    """A reload by request takes a changed configuration, and tells why it does not take one."""
+def test_reload_request_succeeds_or_returns_the_error(kind: type[RealServer | RefjsServer]) -> None:
+    """A reload request applies a valid configuration, and returns an error for an invalid one."""
     with kind(config=SYSTEM, jetstream=False) as server:
         path = server.home / "server.conf"
         path.write_text(SYSTEM + "max_payload: 1000\n")
@@ -90,10 +90,10 @@ WATCHED: Final = [
 @pytest.mark.req("PRO-ACC-015")
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize(("config", "open_to_all"), WATCHED)
-def test_a_server_that_only_wants_to_be_watched(
+def test_anonymous_login_works_with_only_a_system_account(
     kind: type[RealServer | RefjsServer], config: str, *, open_to_all: bool
 ) -> None:
-    """Where only the system account is configured, anybody may connect, and nobody needs to say who they are."""
+    """If only the system account is configured, any client may connect without credentials."""
     with kind("-m", "-1", config=config, jetstream=False) as server, Anybody(server) as anybody:
         assert anybody.info["auth_required"] is True
         assert anybody.is_let_in() == open_to_all
@@ -104,7 +104,7 @@ def test_a_server_that_only_wants_to_be_watched(
 
 
 class Anybody:
-    """A client that does not say who it is."""
+    """A client without credentials."""
 
     def __init__(self, server: ServerProcess) -> None:
         self._socket = socket.create_connection((server.host, server.port), timeout=30)
@@ -117,15 +117,15 @@ class Anybody:
         self._socket.close()
 
     def is_let_in(self) -> bool:
-        """Send CONNECT, and tell whether the server answers."""
+        """Send CONNECT, and return whether the server answers."""
         self._socket.sendall(b'CONNECT {"verbose":false}\r\nPING\r\n')
         return self._socket.recv(1 << 16).startswith(b"PONG")
 
 
 @pytest.mark.peer
 @pytest.mark.req("EVT-MON-002", "EVT-MON-003")
-def test_tls_is_shown(tmp_path: Path) -> None:
-    """Both servers tell alike how listeners use TLS, until when, and with which certificate a client came."""
+def test_tls_details_in_varz_and_connz_match_nats_server(tmp_path: Path) -> None:
+    """Both servers report the same TLS settings, certificate expiry and client certificate."""
     authority = Authority(tmp_path)
     ours, theirs = authority.sign("server"), authority.client()
     pair = f'cert_file: "{ours.cert_file}", key_file: "{ours.key_file}"'
@@ -148,7 +148,7 @@ def test_tls_is_shown(tmp_path: Path) -> None:
                 pages = [json.loads(fetch(server, path).body) for path in ("/connz", "/connz?auth=1")]
             varz = json.loads(fetch(server, "/varz").body)
             shown = {name: varz[name] for name in varz if name.startswith("tls_") or name in ("websocket", "leaf")}
-            for page in pages:  # which cipher it is, is a choice of the libraries
+            for page in pages:  # The TLS libraries choose the cipher suite.
                 assert page["connections"][0].pop("tls_cipher_suite").startswith("TLS_")
             seen += [*map(comparable, pages), comparable(shown), varz["tls_cert_not_after"]]
     assert seen[4:] == seen[:4]

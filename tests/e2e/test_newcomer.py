@@ -38,7 +38,7 @@ def test_a_bare_machine_has_only_python_and_make(tmp_path: Path, monkeypatch: py
     assert said.split() == ["[]", "http://127.0.0.1/simple", str(tmp_path / "bin" / "python3")]
 
 
-def test_one_line_says_what_to_install(tmp_path: Path) -> None:
+def test_missing_tools_skip_tests_and_are_listed_in_one_line(tmp_path: Path) -> None:
     """Tests that need a missing tool are skipped, and a single line names the tools."""
     (tmp_path / "test_sample.py").write_text(SKIPPING)
     command = [sys.executable, "-m", "pytest", "-q", "-p", "tests.conftest", "-p", "no:cacheprovider"]

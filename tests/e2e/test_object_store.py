@@ -23,13 +23,13 @@ async def store_of(js: JetStreamContext, bucket: str) -> ObjectStore:
 
 
 def meta_subject(bucket: str, name: str) -> str:
-    """Return where the store keeps what it knows of ``name``."""
+    """Return the subject of the metadata of the object ``name``."""
     return f"$O.{bucket}.M.{base64.urlsafe_b64encode(name.encode()).decode()}"
 
 
 @pytest.mark.req("OBJ-CFG-001", "OBJ-PUT-001", "OBJ-INF-001")
-def test_an_object_is_chunks_and_what_is_known_of_it(stage: Stage) -> None:
-    """An object is stored in chunks, in order, behind which one message tells its name, size and digest."""
+def test_put_stores_chunks_and_a_metadata_message(stage: Stage) -> None:
+    """An object is stored as ordered chunks, followed by one message with its name, size and digest."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
         store = await store_of(js, "put")
@@ -48,8 +48,8 @@ def test_an_object_is_chunks_and_what_is_known_of_it(stage: Stage) -> None:
 
 
 @pytest.mark.req("OBJ-GET-001", "OBJ-PUT-002")
-def test_an_object_that_is_replaced_leaves_no_chunks(stage: Stage) -> None:
-    """What is read is what was put last, and the chunks of what was there before are gone."""
+def test_replacing_an_object_removes_its_old_chunks(stage: Stage) -> None:
+    """A get returns the latest data, and the chunks of the previous version are removed."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
         store = await store_of(js, "again")
@@ -64,8 +64,8 @@ def test_an_object_that_is_replaced_leaves_no_chunks(stage: Stage) -> None:
 
 
 @pytest.mark.req("OBJ-DEL-001", "OBJ-WAT-001")
-def test_a_deleted_object_is_known_to_be_deleted(stage: Stage) -> None:
-    """Deleting an object purges its chunks and leaves one message that says so; a list passes it over."""
+def test_delete_purges_chunks_and_leaves_a_tombstone(stage: Stage) -> None:
+    """Deleting an object purges its chunks and leaves one message that marks it as deleted. A list skips it."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
         store = await store_of(js, "gone")
@@ -83,8 +83,8 @@ def test_a_deleted_object_is_known_to_be_deleted(stage: Stage) -> None:
 
 
 @pytest.mark.req("OBJ-INF-001")
-def test_what_is_known_of_an_object_may_change(stage: Stage) -> None:
-    """An object may be described without being stored again."""
+def test_metadata_update_keeps_the_object_data(stage: Stage) -> None:
+    """An object's description can be changed without storing its data again."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
         store = await store_of(js, "named")
@@ -98,13 +98,13 @@ def test_what_is_known_of_an_object_may_change(stage: Stage) -> None:
 
 
 @pytest.mark.req("OBJ-SEAL-001")
-def test_a_sealed_store_takes_nothing(stage: Stage) -> None:
-    """A sealed store keeps what it has, and refuses more."""
+def test_sealed_store_rejects_puts_and_serves_gets(stage: Stage) -> None:
+    """A sealed store keeps its objects and rejects new ones."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
         store = await store_of(js, "sealed")
         await store.put("x", b"1")
-        await store.seal()  # type: ignore[no-untyped-call] # the client's
+        await store.seal()  # type: ignore[no-untyped-call] # untyped in nats-py
         with pytest.raises(APIError):
             await store.put("y", b"2")
         assert (await store.get("x")).data == b"1"
@@ -114,8 +114,8 @@ def test_a_sealed_store_takes_nothing(stage: Stage) -> None:
 
 
 @pytest.mark.req("OBJ-LNK-001")
-def test_a_link_leads_to_an_object_of_another_store(stage: Stage) -> None:
-    """What is known of an object may be where else it is; the client goes there."""
+def test_link_resolves_to_an_object_in_another_store(stage: Stage) -> None:
+    """An object's metadata can link to another object, and the client follows the link."""
 
     async def scenario(_client: Client, js: JetStreamContext) -> None:
         there, here = await store_of(js, "there"), await store_of(js, "here")

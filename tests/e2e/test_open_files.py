@@ -1,4 +1,4 @@
-"""A server that runs out of open files: it serves whom it has, keeps what it stores, and lets others in later."""
+"""A server that runs out of file descriptors keeps serving its clients and storing data, and accepts others later."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ STREAM = b'{"name":"S%d","subjects":["s%d.*"],"storage":"file"}'
 
 @final
 class Confined(ServerProcess):
-    """A refjs that may open few files."""
+    """A refjs server with a low limit on open files."""
 
     def program(self) -> list[str]:
         return ["prlimit", f"--nofile={OPEN_FILES}:{OPEN_FILES}", sys.executable, "-m", "refjs", "serve"]
@@ -41,7 +41,7 @@ def line(connection: socket.socket) -> bytes:
 
 
 def busy_seconds(server: ServerProcess) -> float:
-    """Return how long the process has computed so far."""
+    """Return the CPU time that the process has used so far."""
     fields = Path(f"/proc/{server.pid}/stat").read_text().rpartition(")")[2].split()
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
@@ -51,7 +51,7 @@ def dial(server: ServerProcess) -> socket.socket:
 
 
 def store(connection: socket.socket, number: int) -> None:
-    """Create a stream and have it store a message."""
+    """Create a stream and store a message in it."""
     body = STREAM % (number, number)
     connection.sendall(b"PUB $JS.API.STREAM.CREATE.S%d i.1 %d\r\n%b\r\n" % (number, len(body), body))
     assert line(connection).startswith(b"MSG i.1")
@@ -61,8 +61,8 @@ def store(connection: socket.socket, number: int) -> None:
     assert b'"seq":1' in line(connection)
 
 
-def test_more_connections_than_files() -> None:
-    """Those for whom there is no room are closed; the others and their streams go on, without a busy loop."""
+def test_server_survives_running_out_of_file_descriptors() -> None:
+    """Excess connections are closed. Existing clients and their streams keep working, without a busy loop."""
     with Confined() as server, dial(server) as healthy:
         line(healthy)
         healthy.sendall(b'CONNECT {"verbose":false}\r\nSUB i.* 1\r\n')

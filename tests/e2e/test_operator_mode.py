@@ -1,4 +1,4 @@
-"""Operator mode and auth callout as the official client sees them, on refjs and on the real server alike."""
+"""Operator mode and auth callout as the official client sees them, on both refjs and nats-server."""
 
 from __future__ import annotations
 
@@ -43,14 +43,14 @@ Start = Callable[..., ServerProcess]
 
 
 class Realm:
-    """An operator with a system account and one for everybody."""
+    """An operator with a system account and one ordinary account."""
 
     def __init__(self) -> None:
         self.operator, self.system, self.account = operator_key(), account_key(), account_key()
         self.claimed = operator_token(self.operator)
 
     def config(self, resolver: str, **body: object) -> str:
-        """Return the configuration of a server that believes in the operator."""
+        """Return the configuration of a server that trusts the operator."""
         limits = {**UNLIMITED, **JETSTREAM}
         account = account_token(self.account, self.operator, name="A", **{"limits": limits, **body})
         return f"""
@@ -63,19 +63,19 @@ class Realm:
             }}"""
 
     def credentials(self, path: Path, account: Key, **body: object) -> str:
-        """Write the credentials of a fresh user; return the name of the file."""
+        """Write the credentials of a new user, and return the file name."""
         key = user_key()
         path.write_text(credentials(user_token(key, account, **body), key))
         return str(path)
 
 
 async def connect(server: ServerProcess, **options: object) -> Client:
-    """Connect once, and never again."""
+    """Connect without automatic reconnection."""
     return await nats.connect(server.url, allow_reconnect=False, connect_timeout=30, **options)
 
 
 async def is_refused(server: ServerProcess, *, creds: str | None = None, user: str | None = None) -> bool:
-    """Tell whether the official client is not let in; whatever it opened is closed on return."""
+    """Return whether the server rejects the official client. The client is closed afterwards."""
     client = Client()
     try:
         await client.connect(
@@ -95,13 +95,13 @@ async def is_refused(server: ServerProcess, *, creds: str | None = None, user: s
 
 
 async def ignore(_error: Exception) -> None:
-    """Do nothing about an error that is expected."""
+    """Ignore an expected error."""
 
 
 @pytest.mark.req("PRO-AUT-004", "PRO-AUT-010", "CFG-TOP-008")
 @pytest.mark.parametrize("start", SERVERS)
-def test_credentials_open_an_account(start: Start, tmp_path: Path) -> None:
-    """A user's credentials open the account, with JetStream in it; those of a stranger open nothing."""
+def test_creds_of_a_known_account_log_in_and_others_are_rejected(start: Start, tmp_path: Path) -> None:
+    """A user's credentials give access to its account and JetStream. Those of an unknown account are rejected."""
 
     async def run(server: ServerProcess) -> None:
         client = await connect(server, user_credentials=realm.credentials(tmp_path / "u.creds", realm.account))
@@ -114,12 +114,12 @@ def test_credentials_open_an_account(start: Start, tmp_path: Path) -> None:
     realm = Realm()
     with start(config=realm.config("MEMORY")) as server:
         asyncio.run(run(server))
-        server.restart()  # the streams of an account are there again though nobody has asked for it yet
+        server.restart()  # The account's streams are recovered before any of its clients connects.
         asyncio.run(look(server, realm, tmp_path))
 
 
 async def look(server: ServerProcess, realm: Realm, tmp_path: Path) -> None:
-    """See that the stream is still there."""
+    """Check that the stream still exists."""
     client = await connect(server, user_credentials=realm.credentials(tmp_path / "v.creds", realm.account))
     assert (await client.jetstream().stream_info("S")).state.messages == 1
     await client.close()
@@ -129,8 +129,10 @@ async def look(server: ServerProcess, realm: Realm, tmp_path: Path) -> None:
 @pytest.mark.parametrize("start", SERVERS)
 @pytest.mark.parametrize(("kind", "updated"), [("full", "jwt updated"), ("cache", "jwt updated cache")])
 @pytest.mark.long
-def test_an_empty_folder_is_filled(start: Start, kind: str, updated: str, tmp_path: Path) -> None:
-    """A server whose folder of tokens is empty lets the key of the system account in, which pushes the first claims."""
+def test_system_account_bootstraps_an_empty_resolver_directory(
+    start: Start, kind: str, updated: str, tmp_path: Path
+) -> None:
+    """A server with an empty JWT directory admits a user of the system account, which pushes the first claims."""
     realm = Realm()
     text = account_token(realm.system, realm.operator, name="SYS")
 
@@ -157,7 +159,7 @@ def test_an_empty_folder_is_filled(start: Start, kind: str, updated: str, tmp_pa
 @pytest.mark.req("PRO-AUT-015", "EVT-REQ-006", "CFG-TOP-008")
 @pytest.mark.parametrize("start", SERVERS)
 def test_an_account_is_pushed_and_survives_a_restart(start: Start, tmp_path: Path) -> None:
-    """What the system account pushes to a directory lets users in at once, and after a restart as well."""
+    """An account that is pushed to a directory resolver admits its users immediately and after a restart."""
     realm, pushed = Realm(), account_key()
     text = account_token(pushed, realm.operator, name="P")
 
@@ -182,8 +184,8 @@ def test_an_account_is_pushed_and_survives_a_restart(start: Start, tmp_path: Pat
 
 @pytest.mark.req("PRO-AUT-006", "CFG-TOP-003")
 @pytest.mark.parametrize("start", SERVERS)
-def test_a_service_decides_about_users(start: Start) -> None:
-    """A service of the official client lets users in by name, into the account and with the rights it gives."""
+def test_auth_callout_admits_or_rejects_users_and_sets_permissions(start: Start) -> None:
+    """A callout service admits users by name, and assigns their account and permissions."""
     issuer = account_key()
     config = f"""
         accounts {{
@@ -230,8 +232,8 @@ def test_a_service_decides_about_users(start: Start) -> None:
 
 @pytest.mark.req("PRO-AUT-015", "CFG-RLD-002")
 @pytest.mark.parametrize("start", SERVERS)
-def test_a_reload_puts_other_claims_in_force(start: Start) -> None:
-    """Claims that a configuration preloads hold from the reload on: who is revoked goes, who is not stays."""
+def test_reloaded_preload_claims_disconnect_revoked_users(start: Start) -> None:
+    """Preloaded claims apply from the reload on. Revoked users are disconnected, and other users stay."""
     realm, revoked, kept = Realm(), user_key(), user_key()
     with start(config=realm.config("MEMORY"), jetstream=False) as server:
         ends = {key: Real(server.port) for key in (revoked, kept)}
@@ -256,8 +258,8 @@ def page(server: ServerProcess, path: str) -> dict[str, Any]:
 
 @pytest.mark.req("EVT-MON-003", "EVT-MON-002", "EVT-REQ-005", "PRO-ACC-009")
 @pytest.mark.parametrize("start", SERVERS)
-def test_monitoring_names_those_behind_keys(start: Start) -> None:
-    """Pages and answers tell keys and tokens, and the names that people gave to what they stand for."""
+def test_monitoring_shows_jwt_keys_names_and_tags(start: Start) -> None:
+    """Monitoring pages and responses show keys and JWTs, together with the names of their users and accounts."""
     realm, key, signer = Realm(), user_key(), account_key()
     config = realm.config("MEMORY", tags=["t:1"], signing_keys=[signer.public])
     ends = int(time.time()) + 1000

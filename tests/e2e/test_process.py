@@ -1,4 +1,4 @@
-"""The process around the server: what harnesses wait for, read, and send (docs/spec/config-cli.md)."""
+"""The server process as test harnesses use it: log lines, files and signals (docs/spec/config-cli.md)."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ Kind = type[RefjsServer] | type[RealServer]
 
 
 def refjs(*words: str) -> subprocess.CompletedProcess[str]:
-    """Run the command and return what came of it."""
+    """Run the command and return its result."""
     return subprocess.run(
         [sys.executable, "-m", "refjs", *words], capture_output=True, text=True, check=False, timeout=120, cwd=ROOT
     )
@@ -47,7 +47,7 @@ def messages(server: ServerProcess) -> list[str]:
 
 
 def whole_ports_file(directory: Path, server: ServerProcess) -> Path:
-    """Return the ports file once it is whole; nats-server's may be read while it is being written."""
+    """Return the ports file once it is complete. nats-server's can be read while it is still being written."""
     while True:
         assert server.running, server.log
         for path in directory.glob("*.ports"):
@@ -58,8 +58,8 @@ def whole_ports_file(directory: Path, server: ServerProcess) -> Path:
 @pytest.mark.req("CFG-CLI-007", "CFG-CLI-008", "CFG-CLI-010")
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_from_start_to_end(kind: Kind, number: signal.Signals) -> None:
-    """The log tells the start in order, and INT and TERM end the server cleanly."""
+def test_startup_is_logged_in_order_and_sigterm_or_sigint_exits_zero(kind: Kind, number: signal.Signals) -> None:
+    """The log shows the startup steps in order, and INT and TERM stop the server cleanly."""
     with kind("-n", "named") as server:
         assert server.stop(number) == 0
         lines = [re.sub(r"(?<=Version:  )2\.15\.\d$", "2.15", line) for line in messages(server)]
@@ -78,16 +78,16 @@ def test_from_start_to_end(kind: Kind, number: signal.Signals) -> None:
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_quit_dumps_and_ends(kind: Kind) -> None:
-    """QUIT ends the server with exit code 2 and a dump of what it was doing."""
+def test_sigquit_dumps_stacks_and_exits_with_code_2(kind: Kind) -> None:
+    """QUIT stops the server with exit code 2 and a stack dump."""
     with kind() as server:
         assert server.stop(signal.SIGQUIT) == 2
         assert re.search(r"most recent call first|goroutine", server.log)
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_signals_that_do_not_end_it(kind: Kind) -> None:
-    """HUP without a configuration and USR1 without a log file are answered in the log."""
+def test_sighup_and_sigusr1_without_files_are_only_logged(kind: Kind) -> None:
+    """HUP without a configuration file and USR1 without a log file only cause a log line."""
     with kind() as server:
         server.send_signal(signal.SIGHUP)
         reload = "can only reload config when a file is provided using -c or --config"
@@ -99,12 +99,12 @@ def test_signals_that_do_not_end_it(kind: Kind) -> None:
 
 @pytest.mark.req("PRO-LIV-003", "CFG-CLI-008")
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_lame_duck_without_clients(kind: Kind) -> None:
-    """USR2 ends a server that nobody is connected to, at once and with exit code 0."""
+def test_lame_duck_without_clients_exits_immediately(kind: Kind) -> None:
+    """USR2 stops a server without clients immediately, with exit code 0."""
     with kind() as server:
         assert server.stop(signal.SIGUSR2) == 0
         words = [line.partition("[INF] ")[2] for line in server.log.partition("Server is ready")[2].splitlines()]
-        of_jetstream = ["Initiating JetStream Shutdown...", "JetStream Shutdown"]  # which 2.15.1 shuts down first
+        of_jetstream = ["Initiating JetStream Shutdown...", "JetStream Shutdown"]  # 2.15.1 shuts JetStream down first.
         assert [text for text in words if text in of_jetstream] == of_jetstream
         assert [text for text in words if text and text not in of_jetstream] == [
             'Trapped "user defined signal 2" signal',
@@ -116,8 +116,8 @@ def test_a_lame_duck_without_clients(kind: Kind) -> None:
 
 @pytest.mark.req("PRO-LIV-003", "PRO-INF-007", "CFG-CLI-008")
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_lame_duck_with_clients(kind: Kind) -> None:
-    """A lame duck tells those it has, takes no others, and ends when the last is gone, whatever TERM says."""
+def test_lame_duck_notifies_clients_and_refuses_new_ones(kind: Kind) -> None:
+    """In lame duck mode, a server notifies its clients, refuses new ones, and exits after the last, despite TERM."""
     config = 'lame_duck_duration: "30s"\nlame_duck_grace_period: "300ms"\n'
     with kind(config=config, jetstream=False) as server, ExitStack() as stack:
         clients = [stack.enter_context(socket.create_connection((server.host, server.port), 5)) for _ in range(2)]
@@ -139,8 +139,8 @@ def test_a_lame_duck_with_clients(kind: Kind) -> None:
 
 @pytest.mark.req("PRO-LIV-003", "CFG-CLI-008")
 @pytest.mark.parametrize("kind", KINDS)
-def test_signals_to_a_lame_duck(kind: Kind) -> None:
-    """INT ends a lame duck at once; TERM does not, however soon it follows, as a container's stop hook has it."""
+def test_lame_duck_is_cut_short_by_sigint_but_not_sigterm(kind: Kind) -> None:
+    """INT ends lame duck mode at once. TERM does not, even if it follows immediately as in a container's stop hook."""
     config = 'lame_duck_duration: "30s"\nlame_duck_grace_period: "1s"\n'
     for number, is_gentle in ((signal.SIGTERM, True), (signal.SIGINT, False)):
         with kind(config=config, jetstream=False) as server:
@@ -148,7 +148,7 @@ def test_signals_to_a_lame_duck(kind: Kind) -> None:
                 client.sendall(b'CONNECT {"verbose":false,"protocol":1}\r\nPING\r\n')
                 read_until(client, b"PONG\r\n")
                 server.send_signal(signal.SIGUSR2)
-                if not is_gentle or kind is RealServer:  # in which chance decides, before 2.15.3
+                if not is_gentle or kind is RealServer:  # Before 2.15.3, nats-server has a race here.
                     read_until(client, b'"ldm":true')
                 server.send_signal(number)
                 read_until(client, b"")
@@ -157,7 +157,7 @@ def test_signals_to_a_lame_duck(kind: Kind) -> None:
 
 
 def read_until(client: socket.socket, end: bytes) -> bytes:
-    """Return what comes until ``end`` is in it; until the connection ends where that is empty."""
+    """Return the data received until it contains ``end``. If ``end`` is empty, read until the connection closes."""
     data = b""
     while (not end or end not in data) and (more := client.recv(1 << 16)):
         data += more
@@ -166,8 +166,8 @@ def read_until(client: socket.socket, end: bytes) -> bytes:
 
 @pytest.mark.req("CFG-CLI-005")
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_port_in_use(kind: Kind) -> None:
-    """A port that is taken is fatal: one line, exit code 1."""
+def test_port_in_use_exits_with_code_1(kind: Kind) -> None:
+    """A port that is in use is fatal, with one log line and exit code 1."""
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         with pytest.raises(ServerNotReadyError) as refused, kind(port=port):
@@ -180,8 +180,8 @@ def test_a_port_in_use(kind: Kind) -> None:
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_store_that_is_no_directory(kind: Kind, tmp_path: Path) -> None:
-    """A store directory that cannot be one is fatal: exit code 1."""
+def test_store_dir_that_is_a_file_exits_with_code_1(kind: Kind, tmp_path: Path) -> None:
+    """A store directory that cannot be created is fatal, with exit code 1."""
     (tmp_path / "file").write_text("")
     with pytest.raises(ServerNotReadyError) as refused, kind(store_dir=tmp_path / "file"):
         pass
@@ -190,8 +190,8 @@ def test_a_store_that_is_no_directory(kind: Kind, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_files_for_harnesses(kind: Kind, tmp_path: Path) -> None:
-    """The pid file has the digits alone; the ports file names every listener and goes with the server."""
+def test_pid_file_and_ports_file_are_written(kind: Kind, tmp_path: Path) -> None:
+    """The pid file has only the digits. The ports file names every listener and is removed at exit."""
     with kind("-P", str(tmp_path / "pid"), "--ports_file_dir", str(tmp_path), "-m", "-1") as server:
         assert (tmp_path / "pid").read_text() == str(server.pid)
         path = whole_ports_file(tmp_path, server)
@@ -202,7 +202,7 @@ def test_files_for_harnesses(kind: Kind, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_log_file(kind: Kind, tmp_path: Path) -> None:
+def test_log_goes_to_the_file_and_sigusr1_reopens_it(kind: Kind, tmp_path: Path) -> None:
     """With -l the log is in the file and not on stderr, and USR1 starts a new file."""
     path = tmp_path / "log"
     port = 21_000 + os.getpid() % 9_000
@@ -223,8 +223,8 @@ def test_log_file(kind: Kind, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_monitoring(kind: Kind) -> None:
-    """With -m the server answers probes by HTTP, and 404 for what is not there."""
+def test_monitoring_port_serves_healthz_varz_and_jsz(kind: Kind) -> None:
+    """With -m, the server answers probes over HTTP, and returns 404 for an unknown path."""
     with kind("-m", "-1") as server:
         with socket.create_connection((server.host, server.port)) as client:
             client.recv(5)
@@ -238,7 +238,7 @@ def test_monitoring(kind: Kind) -> None:
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_restart_at_once(kind: Kind) -> None:
+def test_killed_server_restarts_immediately_on_the_same_port(kind: Kind) -> None:
     """A server that was killed starts again at once on its port and store directory."""
     with kind() as server:
         with socket.create_connection((server.host, server.port)) as client:
@@ -250,7 +250,7 @@ def test_restart_at_once(kind: Kind) -> None:
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_trace(kind: Kind) -> None:
+def test_trace_flag_logs_operations_without_secrets(kind: Kind) -> None:
     """With -DV the log shows connections and every operation."""
     with kind("-DV") as server:
         with socket.create_connection((server.host, server.port)) as client:
@@ -263,14 +263,14 @@ def test_trace(kind: Kind) -> None:
         assert "secret" not in server.log
 
 
-def test_two_servers_do_not_share_a_store(tmp_path: Path) -> None:
-    """A store directory in use by another server is refused in a sentence."""
+def test_second_server_on_the_same_store_fails_to_start(tmp_path: Path) -> None:
+    """A store directory that another server is using is rejected with a clear error."""
     with RefjsServer(store_dir=tmp_path), pytest.raises(ServerNotReadyError, match="is in use by another server"):
         RefjsServer(store_dir=tmp_path).__enter__()
 
 
-def test_the_command_explains_itself() -> None:
-    """``refjs`` lists its commands with an example each, and names versions and mistakes in a sentence."""
+def test_cli_prints_help_versions_and_one_line_errors() -> None:
+    """``refjs`` lists its commands with an example each, and prints versions and errors briefly."""
     help_text = refjs("--help")
     assert (help_text.returncode, help_text.stderr) == (0, "")
     assert "refjs serve -js -p 4222" in help_text.stdout
@@ -283,14 +283,14 @@ def test_the_command_explains_itself() -> None:
     assert (refused.returncode, refused.stderr) == (1, "nats-server: flag -profile is not supported by refjs\n")
 
 
-def test_little_is_loaded_before_interrupts_are_taken() -> None:
-    """The command loads nothing of refjs but itself before ``main``, so that an early Ctrl-C finds hardly any time."""
+def test_cli_imports_almost_nothing_before_main() -> None:
+    """The command imports almost nothing before ``main``, so an early Ctrl-C is unlikely to arrive unhandled."""
     loaded = "import sys, refjs.cli.main; print(*sorted(name for name in sys.modules if name.startswith('refjs')))"
     ran = subprocess.run([sys.executable, "-c", loaded], capture_output=True, text=True, check=True, cwd=ROOT)
     assert ran.stdout.split() == ["refjs", "refjs.cli", "refjs.cli.main", "refjs.core_build"]
 
 
-def test_a_users_own_models_are_in_nobodys_way(tmp_path: Path) -> None:
+def test_models_command_is_not_shadowed_by_a_local_models_module(tmp_path: Path) -> None:
     """``refjs models`` works in a folder that has a module ``models``, and ``python -m models`` in a clone."""
     (tmp_path / "models.py").write_text("raise SystemExit('these are the models of a project')\n")
     environment = {**os.environ, "PYTHONPATH": str(ROOT)}
@@ -301,8 +301,8 @@ def test_a_users_own_models_are_in_nobodys_way(tmp_path: Path) -> None:
         assert "example: refjs models --json" in ran.stdout
 
 
-def test_a_missing_extra_is_named() -> None:
-    """A command whose packages are not installed says in a sentence which extra brings them."""
+def test_command_error_names_the_missing_extra() -> None:
+    """A command whose packages are not installed says in one sentence which extra provides them."""
     without_rich = (
         "import sys; sys.modules['rich'] = None; from refjs.cli.main import main; sys.exit(main(['conform']))"
     )

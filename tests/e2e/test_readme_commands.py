@@ -1,4 +1,4 @@
-"""The check of the README's commands does what a reader would do, and notices what a reader would notice."""
+"""The checker of the README's commands runs them as a reader would, and detects the failures a reader would see."""
 
 from __future__ import annotations
 
@@ -25,8 +25,8 @@ $ exit 9
 """
 
 
-def test_commands_are_what_a_reader_types() -> None:
-    """Commands are the lines behind a dollar in console blocks, continuation lines joined; nothing else runs."""
+def test_commands_are_extracted_from_console_blocks() -> None:
+    """Only the lines after a ``$`` prompt in console blocks are commands. Continuation lines are joined."""
     assert list(commands(README)) == [
         "git clone https://example.org/refjs.git",
         "cd refjs",
@@ -34,8 +34,8 @@ def test_commands_are_what_a_reader_types() -> None:
     ]
 
 
-def test_one_shell_runs_them_all(tmp_path: Path) -> None:
-    """The clone is of this repository, and a directory entered or a variable set stays for the next command."""
+def test_commands_share_one_shell(tmp_path: Path) -> None:
+    """The clone is of this repository, and the working directory and variables carry over to the next command."""
     more = "```console\n$ test $X = 1 && test -d refjs\n$ sleep 100 &\n```\n"
     assert check(README + more, tmp_path) == (5, 0)
 
@@ -44,9 +44,9 @@ def test_one_shell_runs_them_all(tmp_path: Path) -> None:
     ("command", "seconds", "complaint"),
     [("false", 60, "exit code 1: false"), ("exit 3", 60, "FAILED"), ("sleep 100", 1, "no end after 1 s: sleep 100")],
 )
-def test_a_command_that_fails_or_hangs_is_named(
+def test_failing_or_hanging_command_is_reported(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], command: str, seconds: int, complaint: str
 ) -> None:
-    """What does not succeed in time fails the check, is named, and ends it; what was read before it has passed."""
+    """A command that fails or times out is named and stops the check. The commands before it count as passed."""
     assert check(f"```console\n$ cat\n$ {command}\n$ true\n```\n", tmp_path, seconds) == (1, 1)
     assert complaint in capsys.readouterr().out

@@ -1,4 +1,4 @@
-"""The Python of README.md, run as a reader would run it."""
+"""The Python examples in README.md, run as a reader would run them."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ def example(beginning: str) -> str:
     return found
 
 
-def test_the_fixture_moves_the_clock(tmp_path: Path) -> None:
+def test_readme_fixture_example_passes(tmp_path: Path) -> None:
     """The test passes in a project that has refjs installed."""
     (tmp_path / "test_orders.py").write_text(example("import asyncio"))
     command = [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", "-p", "refjs.testing.plugin"]

@@ -1,4 +1,4 @@
-"""Real clusters under SIGKILL, recorded by the simulator's clients and judged by its judges."""
+"""Real clusters under SIGKILL, recorded by the simulator's clients and checked by its checkers."""
 
 from __future__ import annotations
 
@@ -20,8 +20,10 @@ JUDGED = {"P1", "P2", "P3", "P4", "P6", "C1", "C2", "C3", "C4", "C5", "C6", "R11
 
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_real_cluster_keeps_its_promises(kind: Callable[..., ServerProcess], tmp_path: Path) -> None:
-    """Three servers lose the stream's leader under load, and their recorded history breaks no property."""
+def test_history_of_a_real_cluster_with_a_killed_leader_has_no_violation(
+    kind: Callable[..., ServerProcess], tmp_path: Path
+) -> None:
+    """Three servers lose the stream's leader under load, and their recorded history violates no property."""
     with ClusterProcesses(kind) as cluster:
         ports = {name: (server.host, server.port) for name, server in cluster.servers.items()}
         history = record(

@@ -1,4 +1,4 @@
-"""What a server has acknowledged is there after it ended, however it ended."""
+"""Acknowledged data survives a restart, however the server stopped."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ Scenario = Callable[[Client, JetStreamContext], Awaitable[None]]
 
 
 def play(server: ServerProcess, scenario: Scenario) -> None:
-    """Run a scenario with a client of its own."""
+    """Run a scenario with a new client."""
 
     async def main() -> None:
         client = await nats.connect(server.url, allow_reconnect=False)
@@ -33,7 +33,8 @@ def play(server: ServerProcess, scenario: Scenario) -> None:
     asyncio.run(asyncio.wait_for(main(), 120))
 
 
-# nats-server killed at once may bring deleted messages back: what it promises is that none is lost [observed 2.15.1].
+# If nats-server is killed immediately, deleted messages may return.
+# It only guarantees that no message is lost [observed 2.15.1].
 ENDS = [
     pytest.param(RefjsServer, ServerProcess.stop, id="refjs stopped"),
     pytest.param(RefjsServer, ServerProcess.kill, id="refjs killed"),
@@ -43,7 +44,7 @@ ENDS = [
 
 @pytest.mark.parametrize(("kind", "end"), ENDS)
 def test_streams_and_consumers_survive(kind: Kind, end: Callable[[ServerProcess], int | None], tmp_path: Path) -> None:
-    """Streams on disk keep configuration, messages and sequences; a durable consumer goes on where it was."""
+    """File streams keep their configuration, messages and sequences, and a durable consumer keeps its position."""
 
     async def before(_client: Client, js: JetStreamContext) -> None:
         await js.add_stream(name="KEEP", subjects=["keep.*"], storage=StorageType.FILE, description="kept", max_msgs=50)
@@ -75,7 +76,7 @@ def test_streams_and_consumers_survive(kind: Kind, end: Callable[[ServerProcess]
 
 @pytest.mark.parametrize("kind", KINDS)
 def test_memory_streams_do_not_survive(kind: Kind) -> None:
-    """A stream in memory is not there after a restart, its messages neither."""
+    """A memory stream and its messages are gone after a restart."""
 
     async def before(_client: Client, js: JetStreamContext) -> None:
         await js.add_stream(name="FORGET", subjects=["forget"], storage=StorageType.MEMORY)
@@ -91,8 +92,8 @@ def test_memory_streams_do_not_survive(kind: Kind) -> None:
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_client_reconnects(kind: Kind) -> None:
-    """A client whose server restarts on its port is connected again, its subscriptions too."""
+def test_client_reconnects_and_resubscribes_after_a_restart(kind: Kind) -> None:
+    """If the server restarts on the same port, a client reconnects and its subscriptions work again."""
 
     async def main(server: ServerProcess) -> None:
         client = await nats.connect(server.url, reconnect_time_wait=0.05, max_reconnect_attempts=200)

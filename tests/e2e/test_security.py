@@ -1,4 +1,4 @@
-"""A server started with a configuration file obeys it as the core obeys what it means."""
+"""A server that reads a security configuration from a file behaves like the core with the equivalent options."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ SCRIPTS = (*guide_cases.CASES, login_cases.PASSWORDS, login_cases.NKEYS, securit
     "script", [pytest.param(each, id=each.name, marks=pytest.mark.req(*each.requirements)) for each in SCRIPTS]
 )
 @pytest.mark.long
-def test_a_configuration_file_means_what_the_core_is_told(script: Script) -> None:
-    """The clients of a script get the same from the process, which reads a file, as from the core."""
+def test_config_file_has_the_same_effect_as_the_equivalent_options(script: Script) -> None:
+    """The clients of a script receive the same from the process, which reads a file, as from the core."""
     core, process = on_refjs(script), on_process(script, FollowingServer)
     assert process.received == core.received
     if script.log:

@@ -1,4 +1,4 @@
-"""The configuration file of docs/server.md, run as it stands but for its ports, with its own clients."""
+"""The configuration file of docs/server.md, run unchanged except for its ports, with the clients that it describes."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ GUIDE = Path(refjs.__file__).resolve().parents[1] / "docs" / "server.md"
 
 @pytest.mark.req("PRO-ACC-001", "PRO-ACC-002", "PRO-AUT-012", "CFG-TOP-005", "CFG-TOP-006")
 @pytest.mark.parametrize("kind", KINDS)
-def test_the_configuration_of_the_guide_does_what_it_says(kind: type[ServerProcess], tmp_path: Path) -> None:
-    """Behind TLS, billing hears of paid orders and of nothing else, may publish nothing, and sees no stream."""
+def test_documented_config_enforces_tls_imports_and_permissions(kind: type[ServerProcess], tmp_path: Path) -> None:
+    """Over TLS, billing receives only paid orders, may not publish, and sees no stream."""
     authority = Authority(tmp_path)
     names = (x509.IPAddress(ipaddress.ip_address("127.0.0.1")),)
     pair = authority.sign("server", names=names)
@@ -32,7 +32,7 @@ def test_the_configuration_of_the_guide_does_what_it_says(kind: type[ServerProce
     assert found is not None
     config = re.sub(r"(port|http): \d+", r"\1: -1", found[1])
     server = kind(config=config, jetstream=False)
-    shutil.copy(pair.cert_file, server.home / "server-cert.pem")  # it runs there, so the relative paths lead there
+    shutil.copy(pair.cert_file, server.home / "server-cert.pem")  # Relative paths start at the server's home.
     shutil.copy(pair.key_file, server.home / "server-key.pem")
     with server:
         asyncio.run(asyncio.wait_for(_play(f"tls://127.0.0.1:{server.port}", authority.ca_file), 120))

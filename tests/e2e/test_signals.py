@@ -1,4 +1,4 @@
-"""``--signal``: what is sent to whom, and what is said where it cannot be (CFG-CLI-009)."""
+"""``--signal``: which signal is sent to which process, and the errors if it cannot be sent (CFG-CLI-009)."""
 
 from __future__ import annotations
 
@@ -39,8 +39,10 @@ def send(program: list[str], wanted: str, directory: Path) -> subprocess.Complet
 @pytest.mark.req("CFG-CLI-009")
 @pytest.mark.parametrize("program", PROGRAMS)
 @pytest.mark.parametrize(("wanted", "complaint"), MISTAKES)
-def test_mistakes(tmp_path: Path, program: list[str], wanted: str, complaint: str) -> None:
-    """A process that is not there, a name that is none, and a file that holds no pid are told; exit 1."""
+def test_invalid_signal_or_pid_exits_with_code_1(
+    tmp_path: Path, program: list[str], wanted: str, complaint: str
+) -> None:
+    """A missing process, an unknown signal name and a file without a pid each give an error and exit code 1."""
     program = program or [str(find_nats_server())]
     (tmp_path / "with_newline").write_text(f"{NOBODY}\n")
     ran = send(program, wanted, tmp_path)
@@ -48,8 +50,8 @@ def test_mistakes(tmp_path: Path, program: list[str], wanted: str, complaint: st
 
 
 @pytest.mark.req("CFG-CLI-008", "CFG-CLI-009")
-def test_a_server_obeys(tmp_path: Path) -> None:
-    """A server is told by its pid file to reopen its log, and by its pid to end."""
+def test_signal_flag_reaches_a_server_by_pid_or_pid_file(tmp_path: Path) -> None:
+    """A server reopens its log when addressed by its pid file, and enters lame duck mode when addressed by its pid."""
     with RefjsServer("-P", str(tmp_path / "pid"), jetstream=False) as server:
         assert send(REFJS, "reopen=pid", tmp_path).returncode == 0
         assert server.wait_for_log("File log re-open ignored, not a file logger")

@@ -1,4 +1,4 @@
-"""A siege: many connections and subscriptions, and vandals (the command: ``python -m benchmarks.soak``)."""
+"""Soak tests with many connections and subscriptions, and misbehaving clients (``python -m benchmarks.soak``)."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.req("PRO-LIV-002", "PRO-OPS-002", "PRO-CON-005")
 
 
 def besiege(plan: Plan) -> Report:
-    """Run the siege; the server must still be there, and end cleanly."""
+    """Run the soak. The server must survive it and exit cleanly."""
     with RefjsServer(config=CONFIG) as server:
         report = asyncio.run(soak(server, plan))
         assert server.stop() == 0
@@ -28,16 +28,16 @@ def besiege(plan: Plan) -> Report:
 
 
 @pytest.mark.slow
-def test_a_short_siege() -> None:
-    """Whatever vandals send, and however they go, a healthy client gets every message, and no memory is lost."""
+def test_short_soak_loses_no_messages_and_leaks_no_memory() -> None:
+    """Whatever misbehaving clients send and however they leave, a healthy client gets every message. Nothing leaks."""
     report = besiege(Plan(connections=50, subscriptions=100, seconds=3.0, seed=2))
     first, second = report.rounds
     assert second.memory_after <= first.memory_after + 16 * KIB
 
 
 @pytest.mark.long
-def test_a_crowd_leaves_its_memory_behind() -> None:
-    """Of the memory that clients with many subscriptions took, the system has most again when they are gone."""
+def test_memory_is_released_after_many_subscribers_disconnect() -> None:
+    """Most of the memory that clients with many subscriptions used is returned to the system after they leave."""
     report = besiege(Plan(connections=100, subscriptions=1000, seconds=0.1, rounds=1))
     taken = report.rounds[0].memory_full - report.memory_before
     assert taken > 30 * KIB
@@ -45,12 +45,12 @@ def test_a_crowd_leaves_its_memory_behind() -> None:
 
 
 @pytest.mark.slow
-def test_a_siege() -> None:
-    """A thousand connections with a thousand subscriptions each come and go twice; the second time costs nothing."""
+def test_memory_stays_stable_over_two_rounds_of_1000_connections() -> None:
+    """1,000 connections with 1,000 subscriptions each connect and leave twice. The second round adds little memory."""
     report = besiege(Plan(rounds=2))
     first, second = report.rounds
     assert first.deliveries == second.deliveries == 1000 * 10
-    assert second.memory_full <= first.memory_full * 1.25  # what is remembered of those who are gone is in there
+    assert second.memory_full <= first.memory_full * 1.25  # This includes the records of closed connections.
     assert first.memory_after <= report.memory_before + (first.memory_full - report.memory_before) // 5
     assert second.memory_after <= first.memory_after * 1.25
     assert report.memory_end <= first.memory_after * 1.25

@@ -101,7 +101,7 @@ def python(folder: Path, *words: str, given: str = "") -> subprocess.CompletedPr
         ("conform run in-process --requirement STR-DUP-001 --html r.html --json r.json", "passed"),
     ],
 )
-def test_commands_that_work(tmp_path: Path, command: str, expected: str) -> None:
+def test_portable_commands_work_without_unix(tmp_path: Path, command: str, expected: str) -> None:
     """The commands that start no server process need nothing from Unix."""
     ran = python(tmp_path, "-m", "refjs", *command.split(), given='{"op":"connect"}\n')
     assert ran.returncode == 0, ran.stderr
@@ -111,20 +111,20 @@ def test_commands_that_work(tmp_path: Path, command: str, expected: str) -> None
 @pytest.mark.parametrize(
     "command", ["serve", "install-nats-server", "models", "demo", "bench", "sim campaign", "sim explore"]
 )
-def test_commands_that_refuse(tmp_path: Path, command: str) -> None:
+def test_unix_only_commands_fail_with_a_one_line_error(tmp_path: Path, command: str) -> None:
     """The other commands say in one line which systems they run on."""
     ran = python(tmp_path, "-m", "refjs", *command.split(), "--help")
     message = f"refjs {command} needs Unix signals and file locks: run it on Linux, macOS or WSL\n"
     assert (ran.returncode, ran.stdout, ran.stderr) == (2, "", message)
 
 
-def test_the_test_servers_work(tmp_path: Path) -> None:
+def test_pytest_fixtures_work_without_unix(tmp_path: Path) -> None:
     """The pytest plugin's fixtures serve an official client, and a store survives a restart."""
     (tmp_path / "test_it.py").write_text(APPLICATION)
     ran = python(tmp_path, "-m", "pytest", "-q", "-p", "refjs.testing.plugin")
     assert "2 passed" in ran.stdout, ran.stdout
 
 
-def test_the_store_follows_the_rules_of_windows(tmp_path: Path) -> None:
+def test_file_store_works_under_windows_restrictions(tmp_path: Path) -> None:
     """Every operation of the store works without opening directories or replacing open files."""
     assert python(tmp_path, "-c", STORE).returncode == 0

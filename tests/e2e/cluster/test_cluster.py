@@ -1,4 +1,4 @@
-"""Three processes are one cluster: whatever happens to one of them, clients see at most a pause."""
+"""A cluster of three processes: whatever happens to one of them, clients see at most a pause."""
 
 from __future__ import annotations
 
@@ -30,8 +30,8 @@ def _cluster() -> Iterator[ClusterProcesses]:
 @pytest.mark.req("CLU-PUB-002", "CLU-PUB-004", "CLU-REC-001")
 @pytest.mark.parametrize("trouble", ["kill", "stop", "cut"])
 @pytest.mark.long
-def test_no_acknowledged_message_is_lost(trouble: str) -> None:
-    """While each server in turn is killed, stopped or cut off, all that is acknowledged stays, once and in order."""
+def test_losing_one_server_loses_no_acknowledged_message(trouble: str) -> None:
+    """Each server in turn is killed, stopped or partitioned. Every acknowledged message stays, once and in order."""
 
     async def outlive(publisher: Publisher) -> None:
         for name, server in cluster.servers.items():
@@ -47,8 +47,8 @@ def test_no_acknowledged_message_is_lost(trouble: str) -> None:
 
 @pytest.mark.req("CLU-REC-001", "CLU-MET-009")
 @pytest.mark.long
-def test_servers_come_back_without_their_disk_and_come_anew() -> None:
-    """While messages are published, a wiped server gets all that it had from the others, and a fourth one joins."""
+def test_wiped_server_catches_up_and_a_new_server_joins_under_load() -> None:
+    """During publishing, a wiped server recovers its data from the others, and a fourth server joins."""
 
     async def scenario(cluster: ClusterProcesses) -> None:
         clients = [await connect([url]) for url in cluster.urls]
@@ -112,8 +112,8 @@ def _end(trouble: str, cluster: ClusterProcesses, server: ServerProcess) -> None
 
 
 @pytest.mark.req("PRO-DLV-002", "PRO-DLV-009")
-def test_subjects_reach_across_servers(cluster: ClusterProcesses) -> None:
-    """Subscribers, queue groups and services are found wherever they are, and nobody responds where nobody is."""
+def test_messages_and_requests_are_routed_across_servers(cluster: ClusterProcesses) -> None:
+    """Subscribers, queue groups and services are reached on any server. An unused subject has no responders."""
 
     async def scenario() -> None:
         clients = [await connect([url]) for url in cluster.urls]
@@ -122,7 +122,7 @@ def test_subjects_reach_across_servers(cluster: ClusterProcesses) -> None:
         shared = [await client.subscribe("work", queue="crew") for client in (there, elsewhere)]
         for number, client in enumerate((there, elsewhere)):
             await _serve(client, f"service.{number}")
-            await _found(here, f"service.{number}")  # and so is all that was subscribed to before
+            await _found(here, f"service.{number}")  # All earlier subscriptions are now known too.
         big = b"x" * 1_000_000
         await here.publish("news.big", big)
         for _ in range(50):
@@ -159,8 +159,8 @@ async def _found(client: Client, subject: str) -> None:
 
 @pytest.mark.req("PRO-LIV-003")
 @pytest.mark.parametrize("kind", KINDS)
-def test_a_lame_duck_stays_in_its_cluster(kind: type[RefjsServer | RealServer]) -> None:
-    """Until it ends, the clients of a lame duck reach those of the server that it had connected to."""
+def test_server_in_lame_duck_mode_keeps_its_routes(kind: type[RefjsServer | RealServer]) -> None:
+    """Until it exits, a server in lame duck mode keeps routing to the server that it had connected to."""
     config = 'server_name: {}\ncluster {{ name: C, listen: "127.0.0.1:{}", routes: [{}] }}\n'
     ports = free_ports(2)
 
@@ -183,8 +183,8 @@ def test_a_lame_duck_stays_in_its_cluster(kind: type[RefjsServer | RealServer]) 
 
 
 @pytest.mark.peer
-def test_a_nats_server_is_told_that_it_is_at_the_wrong_door(cluster: ClusterProcesses) -> None:
-    """A released nats-server that comes to the cluster port, or has one of ours come to its own, is told why not."""
+def test_route_from_nats_server_is_rejected_with_the_reason(cluster: ClusterProcesses) -> None:
+    """A route between a nats-server and refjs is rejected in either direction, and nats-server is told why."""
     reason = "refjs forms clusters with refjs servers only, not with nats-server"
     flags = ["--cluster_name", "test", "--cluster", "nats://127.0.0.1:-1", "--routes", cluster.routes]
     with RealServer(*flags, jetstream=False) as unknown:

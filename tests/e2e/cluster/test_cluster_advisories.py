@@ -1,4 +1,4 @@
-"""What a cluster says of its leaders and of lost quorums, and still answers then: refjs as the released server."""
+"""Advisories about leaders and lost quorums, and API responses without a quorum, on refjs and nats-server."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ async def _api(client: Client, endpoint: str, body: object = None) -> Any:  # no
 
 @asynccontextmanager
 async def _connected(cluster: ClusterProcesses) -> AsyncIterator[tuple[Client, Client]]:
-    """Give a client of n1 in the account A, and one in the system account."""
+    """Yield a client of n1 in the account A, and one in the system account."""
     url = cluster.servers["n1"].url
     clients = [await connect([each]) for each in (url, _operators(url))]
     try:
@@ -56,12 +56,12 @@ async def _played(cluster: ClusterProcesses, scenario: Callable[[Client, Client]
 
 
 async def _everywhere(cluster: ClusterProcesses, operator: Client) -> None:
-    """Return when every server knows what ``operator`` has subscribed to so far."""
+    """Wait until every server knows the current subscriptions of ``operator``."""
 
     async def answer(message: Msg) -> None:
         await message.respond(b"")
 
-    await operator.subscribe("known", cb=answer)  # told to the others behind what came before
+    await operator.subscribe("known", cb=answer)  # This propagates after the earlier subscriptions.
     for server in cluster.servers.values():
         client = await connect([_operators(server.url)])
         answered = False
@@ -84,7 +84,7 @@ async def _next(advisories: Subscription) -> Any:  # noqa: ANN401 - JSON
 
 
 async def _lead(client: Client, leader: str) -> None:
-    """Make a stream with a consumer, both led by ``leader``."""
+    """Create a stream and a consumer, both led by ``leader``."""
     await create_stream(client, "S")
     consumer = {"stream_name": "S", "config": {"durable_name": "d", "ack_policy": "explicit"}}
     await _api(client, "CONSUMER.CREATE.S.d", consumer)
@@ -96,8 +96,8 @@ async def _lead(client: Client, leader: str) -> None:
 
 @pytest.mark.req("EVT-ADV-014", "EVT-ADV-015", "EVT-GEN-004")
 @pytest.mark.long
-def test_leaders_are_announced(cluster: ClusterProcesses) -> None:
-    """The system account hears who leads a new consumer, and who leads the metadata after another one."""
+def test_leader_elections_publish_advisories(cluster: ClusterProcesses) -> None:
+    """The system account gets advisories for the leader of a new consumer and for a new meta leader."""
 
     async def scenario(client: Client, operator: Client) -> None:
         await create_stream(client, "S")
@@ -120,8 +120,8 @@ def test_leaders_are_announced(cluster: ClusterProcesses) -> None:
 
 @pytest.mark.slow
 @pytest.mark.req("EVT-ADV-013", "CLU-RD-002", "CLU-RD-003", "CLU-INF-002")
-def test_a_lost_quorum_is_told_and_shown(cluster: ClusterProcesses) -> None:
-    """The leader that is left alone says so, and shows its stream from then on as one without a leader."""
+def test_lost_quorum_publishes_an_advisory_and_shows_no_leader(cluster: ClusterProcesses) -> None:
+    """A leader that loses its followers publishes an advisory, and then reports its stream as leaderless."""
 
     async def scenario(client: Client, operator: Client) -> None:
         await _lead(client, "n1")

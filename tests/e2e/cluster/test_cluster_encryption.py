@@ -1,4 +1,4 @@
-"""Three processes with a key: on none of their disks stands what clients have sent."""
+"""In a cluster of three with an encryption key, no disk contains client data in plaintext."""
 
 from __future__ import annotations
 
@@ -13,8 +13,8 @@ from tests.support.cluster_load import STREAM, connect, create_stream, until
 
 @pytest.mark.req("CFG-JS-005")
 @pytest.mark.long
-def test_no_disk_of_a_cluster_tells_anything() -> None:
-    """Neither subjects nor headers nor payloads are in any file; a server with another key does not start."""
+def test_encrypted_cluster_stores_no_plaintext() -> None:
+    """No file contains a subject, header or payload. A server with another key does not start."""
 
     async def scenario(cluster: ClusterProcesses) -> None:
         client = await connect(cluster.urls)

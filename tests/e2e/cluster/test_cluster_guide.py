@@ -1,4 +1,4 @@
-"""The cluster of docs/clusters.md, started as a reader would start it, but for the ports and the directories."""
+"""The cluster of docs/clusters.md, started as documented except for the ports and the directories."""
 
 from __future__ import annotations
 
@@ -17,8 +17,8 @@ from tests.support.cluster_load import connect, create_stream
 ROOT = Path(refjs.__file__).resolve().parents[1]
 
 
-def test_the_cluster_of_the_guide_keeps_a_stream_on_three_servers(tmp_path: Path) -> None:
-    """What the guide starts is one cluster, which takes a stream of three replicas at any of its ports."""
+def test_documented_cluster_hosts_an_r3_stream(tmp_path: Path) -> None:
+    """The documented commands start one cluster, which accepts an R3 stream through any of its ports."""
     found = re.search(r"```sh\n(routes=.*?)```", (ROOT / "docs" / "clusters.md").read_text(), re.DOTALL)
     assert found is not None
     ports = dict(zip(("4222", "4223", "4224", "6222", "6223", "6224"), free_ports(6), strict=True))

@@ -1,4 +1,4 @@
-"""A cluster tells of itself as nats-server's does: by HTTP, and to whoever asks all servers at once."""
+"""Cluster monitoring matches nats-server's, over HTTP and through system requests to all servers."""
 
 from __future__ import annotations
 
@@ -53,8 +53,8 @@ def page(cluster: ClusterProcesses, server: str, name: str) -> dict[str, object]
 
 @pytest.mark.req("EVT-MON-013", "EVT-MON-014")
 @pytest.mark.long
-def test_every_server_shows_its_routes(cluster: ClusterProcesses) -> None:
-    """A server has routes to all others, and says which."""
+def test_routez_lists_all_other_servers(cluster: ClusterProcesses) -> None:
+    """Each server has routes to all the others, and reports them."""
     for name in cluster.servers:
         routes = page(cluster, name, "routez")["routes"]
         assert isinstance(routes, list)
@@ -71,7 +71,7 @@ def test_every_server_shows_its_routes(cluster: ClusterProcesses) -> None:
 
 
 @pytest.mark.req("EVT-MON-005", "EVT-MON-009", "CLU-INF-005")
-def test_all_servers_know_the_leader_of_the_metadata(cluster: ClusterProcesses) -> None:
+def test_all_servers_report_the_same_meta_leader(cluster: ClusterProcesses) -> None:
     """``meta_cluster`` names the leader and all peers of the server, by the ids that ``/raftz`` uses."""
     leaders: set[object] = set()
     for name in cluster.servers:
@@ -89,8 +89,8 @@ def test_all_servers_know_the_leader_of_the_metadata(cluster: ClusterProcesses) 
 
 @pytest.mark.req("EVT-REQ-001")
 @pytest.mark.parametrize(("kind", "count"), [("", 3), (".VARZ", 3), (".ROUTEZ", 3), (".JSZ", 3), (".JSZ leader", 1)])
-def test_who_asks_all_servers_hears_from_all(cluster: ClusterProcesses, kind: str, count: int) -> None:
-    """A request to all servers is answered by each, whichever was asked; only the leader answers for the cluster."""
+def test_system_ping_is_answered_by_every_server(cluster: ClusterProcesses, kind: str, count: int) -> None:
+    """Every server answers a ping request sent through any of them. With ``leader_only``, only the leader does."""
 
     async def scenario() -> None:
         client = await connect([cluster.urls[1].replace("nats://", "nats://s:s@")])
@@ -107,8 +107,8 @@ def test_who_asks_all_servers_hears_from_all(cluster: ClusterProcesses, kind: st
 
 @pytest.mark.req("PRO-INF-007")
 @pytest.mark.parametrize("kind", KINDS)
-def test_clients_are_told_where_else_to_go(kind: type[RefjsServer | RealServer]) -> None:
-    """Each connection is told the listeners of its kind, and the last server goes on to tell its own."""
+def test_info_lists_the_connect_urls_of_running_servers(kind: type[RefjsServer | RealServer]) -> None:
+    """Each connection gets the URLs for its own transport, and the last remaining server still lists its own."""
     config = 'websocket { listen: "127.0.0.1:-1", no_tls: true }'
     with ClusterProcesses(kind, 2, "-m", "-1", jetstream=False, config=config) as cluster:
         last, other = cluster.servers.values()
@@ -129,7 +129,7 @@ def test_clients_are_told_where_else_to_go(kind: type[RefjsServer | RealServer])
 
 
 def _greeting(port: int, request: bytes) -> dict[str, object]:
-    """Return the INFO that a client gets, behind the answer to ``request``."""
+    """Return the INFO that a client receives after the response to ``request``."""
     with socket.create_connection(("127.0.0.1", port), 5) as client:
         client.sendall(request)
         data = b""

@@ -1,4 +1,4 @@
-"""Five processes bear the loss of any two at once: killed, stopped and cut off under load."""
+"""A cluster of five processes survives the loss of any two under load: killed, stopped or partitioned."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.support.cluster_load import Publisher, lose_nothing
 
 
 async def outlive(cluster: ClusterProcesses, publisher: Publisher) -> None:
-    """Let two servers at a time be in trouble, each pair in another way, and wait for messages in between."""
+    """Fail two servers at a time, each pair in a different way, and wait for acks in between."""
     servers, proxy = cluster.servers, cluster.proxy
     assert proxy is not None
     await publisher.more()
@@ -38,7 +38,7 @@ async def outlive(cluster: ClusterProcesses, publisher: Publisher) -> None:
 @pytest.mark.req("CLU-PUB-002", "CLU-PUB-004", "CLU-REC-001")
 @pytest.mark.long
 def test_no_acknowledged_message_is_lost_with_two_of_five_gone() -> None:
-    """Whatever befalls two of five servers at once, all that is acknowledged stays, once and in order."""
+    """Whatever happens to two of five servers at once, every acknowledged message stays, once and in order."""
 
     with ClusterProcesses(size=5, proxied=True) as cluster:
         asyncio.run(lose_nothing(cluster, partial(outlive, cluster), replicas=5))

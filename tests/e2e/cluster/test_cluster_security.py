@@ -1,4 +1,4 @@
-"""Routes with a password and certificates: servers that have both form a cluster, others are told why not."""
+"""Routes that need a password and a certificate: servers with both form a cluster, and others get the reason."""
 
 from __future__ import annotations
 
@@ -20,16 +20,16 @@ UNKNOWN: Final = "certificate signed by unknown authority"
 
 @final
 class Site:
-    """A cluster whose routes need a password and a certificate, and what is needed to be refused there."""
+    """A cluster whose routes need a password and a certificate, together with credentials that it rejects."""
 
     def __init__(self, directory: Path) -> None:
         self.authority, self.others = Authority(directory), Authority(directory, "others")
         self.good, self.foreign = self.authority.member("good"), self.others.member("foreign")
-        # What was said in the last minute is said again only to those who debug.
+        # A message that was logged in the last minute is repeated only at the debug level.
         self.cluster = ClusterProcesses(config=f"debug: true\ncluster {{ {USER}, {self.tls(self.good)} }}")
 
     def tls(self, pair: Pair, authority: Authority | None = None) -> str:
-        """Return the block for a server that shows ``pair`` and trusts ``authority``, by default the cluster's."""
+        """Return the TLS block of a server that presents ``pair`` and trusts ``authority`` or the cluster's."""
         trusted = (authority or self.authority).ca_file
         return f'tls {{ cert_file: "{pair.cert_file}", key_file: "{pair.key_file}", ca_file: "{trusted}" }}'
 
@@ -43,7 +43,7 @@ def _site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
 
 @pytest.mark.req("CFG-CLS-001")
 def test_servers_with_password_and_certificate_form_a_cluster(site: Site) -> None:
-    """A stream of three replicas takes messages, so that all three servers hear one another."""
+    """An R3 stream accepts messages, which shows that the servers are connected."""
 
     async def scenario() -> None:
         client = await connect(site.cluster.urls)
@@ -72,13 +72,13 @@ STRANGERS: Final[dict[str, tuple[Callable[[Site], str], str, str]]] = {
         f"tls: failed to verify certificate: x509: {UNKNOWN}",
     ),
 }
-"""The cluster block of a server, what the cluster says of it, and what it says itself."""
+"""The cluster block of each rejected server, the cluster's log line about it, and its own log line."""
 
 
 @pytest.mark.req("CFG-CLS-001")
 @pytest.mark.parametrize("name", STRANGERS)
 @pytest.mark.long
-def test_who_has_not_both_is_refused_with_the_reason(site: Site, name: str) -> None:
+def test_route_with_a_bad_password_or_certificate_is_rejected(site: Site, name: str) -> None:
     """A server without the password or the right certificate gets no route, and both logs say why."""
     block, theirs, own = STRANGERS[name]
     member = site.cluster.servers["n1"]

@@ -37,7 +37,7 @@ def fetch_page(server: ServerProcess, path: str) -> tuple[int, Any]:
 @pytest.mark.skipif(not hasattr(signal, "SIGUSR2"), reason="lame duck mode needs SIGUSR2")
 @pytest.mark.parametrize("kind", KINDS)
 @coroutine
-async def test_lame_duck_mode_is_reported_with_the_closed_listeners(kind: type[ServerProcess]) -> None:
+async def test_healthz_fails_in_lame_duck_mode_and_names_the_listeners(kind: type[ServerProcess]) -> None:
     """Every health check returns 500, and the error names each listener in any order."""
     with kind("-m", "-1", config=LISTENERS) as server:
         client = await connect([server.url])  # without a client, the server would exit at once

@@ -37,8 +37,8 @@ async def _publish(server: ServerProcess) -> int:
 @pytest.mark.slow
 @pytest.mark.req("CLU-REC-007")
 @pytest.mark.parametrize("kind", [RefjsServer, pytest.param(RealServer, marks=pytest.mark.peer)])
-def test_a_member_that_is_started_alone_serves_its_stream(kind: type[RefjsServer | RealServer]) -> None:
-    """The stream continues with the next sequence, also after the standalone server was killed."""
+def test_cluster_member_started_standalone_serves_its_r1_stream(kind: type[RefjsServer | RealServer]) -> None:
+    """The stream continues with the next sequence, even after the standalone server was killed."""
     with ClusterProcesses(kind) as cluster:
         holder = cluster.servers[asyncio.run(_create(cluster.servers["n1"]))]
         for server in cluster.servers.values():

@@ -89,7 +89,7 @@ def _kill_until_migrated(server: ServerProcess, rng: random.Random, most: int) -
 
 
 @pytest.mark.slow
-def test_a_standalone_server_is_killed_during_migration(tmp_path: Path) -> None:
+def test_standalone_server_killed_during_migration_loses_nothing(tmp_path: Path) -> None:
     """The start after the last kill finds every message."""
     old, rng, kills = check_out("0.2.0", tmp_path / "old"), random.Random(1), 0
     for attempt in range(KILLS):
@@ -110,7 +110,7 @@ def test_a_standalone_server_is_killed_during_migration(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_cluster_members_are_killed_during_a_rolling_upgrade(tmp_path: Path) -> None:
+def test_cluster_members_killed_during_an_upgrade_lose_nothing(tmp_path: Path) -> None:
     """No replica reports damage or needs repair, and every message is there after the upgrade."""
     old, rng, kills = check_out("0.2.0", tmp_path / "old"), random.Random(1), 0
     for attempt in range(KILLS):

@@ -56,7 +56,7 @@ async def request(client: Client, subject: str, body: object = None) -> Any:  # 
 @pytest.mark.long
 @pytest.mark.skipif(not hasattr(signal, "SIGUSR2"), reason="lame duck mode needs SIGUSR2")
 @coroutine
-async def test_an_operator_inspects_steps_down_and_retires_a_server(kind: type[ServerProcess]) -> None:
+async def test_leader_only_jsz_meta_stepdown_and_lame_duck_info_work(kind: type[ServerProcess]) -> None:
     """Only the meta leader serves ``leader-only``, a domain prefix reaches it, and lame duck mode sends one INFO."""
     with ClusterProcesses(kind, 3, "-m", "-1", config=DOMAIN) as cluster:
         client, first = await connect(cluster.urls), cluster.servers["n1"]
@@ -112,7 +112,7 @@ async def test_a_stream_whose_server_is_down_is_listed_but_not_updated(kind: typ
 @pytest.mark.req("CLU-RD-003")
 @pytest.mark.slow
 @coroutine
-async def test_the_survivor_of_two_replicas_serves_the_last_value(kind: type[ServerProcess]) -> None:
+async def test_surviving_r2_replica_serves_the_last_value_by_direct_get(kind: type[ServerProcess]) -> None:
     """The leader shuts down right after a publish."""
     with ClusterProcesses(kind) as cluster:
         client = await connect(cluster.urls)
@@ -133,7 +133,7 @@ async def test_the_survivor_of_two_replicas_serves_the_last_value(kind: type[Ser
 @pytest.mark.req("STR-FST-006", "STR-API-011", "ERR-10228")
 @pytest.mark.long
 @coroutine
-async def test_batches_and_sources_that_cross_accounts_report_their_problems(kind: type[ServerProcess]) -> None:
+async def test_batch_gap_api_level_and_stalled_source_are_reported(kind: type[ServerProcess]) -> None:
     """A fast batch ends at a gap, a pull needs its API level, and a source without flow control reports a stall."""
     with kind(config=SHARING) as server:
         owner, other = [await nats.connect(server.url, user=name, password=name) for name in "ab"]
@@ -162,7 +162,7 @@ async def test_batches_and_sources_that_cross_accounts_report_their_problems(kin
 
 @pytest.mark.req("PRO-ACC-014")
 @coroutine
-async def test_a_leaf_node_with_a_default_domain_writes_to_a_bucket_on_the_hub(kind: type[ServerProcess]) -> None:
+async def test_leaf_with_a_default_js_domain_writes_to_a_hub_bucket(kind: type[ServerProcess]) -> None:
     """The leaf node has no JetStream."""
     (port,) = free_ports(1)
     accounts = "accounts { A { users: [{user: a, password: a}] } }\nno_auth_user: a\ndefault_js_domain { A: D }"
@@ -185,7 +185,7 @@ async def test_a_leaf_node_with_a_default_domain_writes_to_a_bucket_on_the_hub(k
 
 @pytest.mark.req("CLU-MET-003")
 @coroutine
-async def test_a_route_that_first_leads_back_to_the_server_is_tried_again(kind: type[ServerProcess]) -> None:
+async def test_route_that_first_connects_to_itself_is_retried(kind: type[ServerProcess]) -> None:
     """A load balancer sends the first connection to the server that opened it, and later ones to another server."""
     own, other, balancer = free_ports(3)
     targets, copies = [own], list[asyncio.Task[None]]()
@@ -213,7 +213,7 @@ async def test_a_route_that_first_leads_back_to_the_server_is_tried_again(kind: 
 @pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="only Linux tells whether a silent peer acknowledges data")
 @coroutine
-async def test_a_server_that_stood_still_receives_the_messages_for_its_subscriber(kind: type[ServerProcess]) -> None:
+async def test_paused_server_delivers_the_messages_sent_during_the_pause(kind: type[ServerProcess]) -> None:
     """Twelve messages are published during twelve seconds."""
     with ClusterProcesses(kind, 3) as cluster:
         publisher, frozen = await connect(cluster.urls[:1]), cluster.servers["n2"]
@@ -237,7 +237,7 @@ async def test_a_server_that_stood_still_receives_the_messages_for_its_subscribe
 @pytest.mark.req("PRO-ACC-002")
 @pytest.mark.long
 @coroutine
-async def test_a_literal_subject_that_is_imported_with_a_wildcard_reaches_a_literal_subscriber(
+async def test_wildcard_import_of_a_literal_export_reaches_subscribers(
     kind: type[ServerProcess],
 ) -> None:
     """The subscriber is on the publisher's server, or on another one."""
@@ -257,7 +257,7 @@ async def test_a_literal_subject_that_is_imported_with_a_wildcard_reaches_a_lite
 @pytest.mark.req("CLU-MET-006", "CLU-DOM-001")
 @pytest.mark.long
 @coroutine
-async def test_a_system_user_on_a_hub_steps_down_the_meta_leader_of_a_domain(kind: type[ServerProcess]) -> None:
+async def test_hub_system_user_can_step_down_a_leaf_domains_meta_leader(kind: type[ServerProcess]) -> None:
     """The cluster connects its system account to the hub as a leaf node."""
     (port,) = free_ports(1)
     remote = f'leafnodes {{ remotes: [{{url: "nats://s:s@127.0.0.1:{port}", account: SYS}}] }}'

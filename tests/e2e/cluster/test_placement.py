@@ -1,4 +1,4 @@
-"""What a configuration says of where streams go counts for a cluster, and again after a reload."""
+"""Placement settings in the configuration apply to a cluster, and a reload can change them."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ SPREAD = 'jetstream { unique_tag: "az:" }'
 
 
 async def create(client: Client, replicas: int) -> Any:  # noqa: ANN401 - JSON
-    """Return the answer to the creation of a stream, as soon as the cluster is able to give one."""
+    """Create a stream as soon as the cluster can respond, and return the response."""
     config = {"name": f"R{replicas}", "subjects": [f"r.{replicas}"], "num_replicas": replicas}
     for _ in range(60):
         with suppress(Error):
@@ -29,8 +29,8 @@ async def create(client: Client, replicas: int) -> Any:  # noqa: ANN401 - JSON
 
 
 @pytest.mark.req("CLU-PLC-001", "CLU-PLC-002", "CFG-JS-002", "CFG-RLD-002")
-def test_zones_are_told_by_tags_that_may_change() -> None:
-    """Without a unique tag nobody keeps a stream; when a reload has given all the same one, one server may."""
+def test_unique_tag_placement_follows_reloaded_server_tags() -> None:
+    """Servers without the unique tag host no stream. After a reload gives all the same tag, only R1 is possible."""
 
     async def scenario(cluster: ClusterProcesses) -> None:
         client = await connect(cluster.urls)
@@ -41,7 +41,7 @@ def test_zones_are_told_by_tags_that_may_change() -> None:
             server.send_signal(signal.SIGHUP)
         await until(lambda: cluster.log.count("Reloaded: tags") == 3, "all have read it")
         answer = await create(client, 1)
-        while "error" in answer:  # the others tell of their tags now and then
+        while "error" in answer:  # The other servers announce their tags periodically.
             answer = await create(client, 1)
         assert answer["cluster"]["leader"] in cluster.servers
         assert (await create(client, 2))["error"]["err_code"] == 10005

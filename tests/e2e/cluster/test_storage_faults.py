@@ -151,8 +151,8 @@ def segment_files(server: ServerProcess) -> list[Path]:
 @pytest.mark.req("STR-MDEL-001")
 @pytest.mark.parametrize("burst", [5, 100])
 @coroutine
-async def test_a_secure_delete_after_an_empty_message_keeps_the_rest_of_a_burst(burst: int) -> None:
-    """The other messages of the same Raft entry stay readable on every replica, also after a restart."""
+async def test_secure_delete_after_an_empty_message_keeps_other_messages(burst: int) -> None:
+    """The other messages of the same Raft entry stay readable on every replica, even after a restart."""
     async with running_stream(3) as stream:
         await stream.fill(burst, 20)
         await stream.fill(1, 20)
@@ -207,7 +207,7 @@ async def test_a_message_that_no_replica_can_read_is_logged_and_skipped(state: s
 
 
 @coroutine
-async def test_zeros_at_the_end_of_the_oldest_segment_lose_only_the_messages_there() -> None:
+async def test_zeroed_tail_of_the_oldest_segment_loses_only_its_messages() -> None:
     """The index pages in the damaged range are rebuilt from the records of the messages."""
     async with running_stream(1) as stream:
         await stream.fill(25_000, 128)
@@ -231,7 +231,7 @@ async def test_zeros_at_the_end_of_the_oldest_segment_lose_only_the_messages_the
 
 @pytest.mark.req("STR-MDEL-001")
 @coroutine
-async def test_a_follower_killed_while_it_erases_from_a_compressed_file_finishes_after_a_restart() -> None:
+async def test_follower_killed_during_a_compressed_erase_finishes_on_restart() -> None:
     """No file keeps the payload, the other messages stay, and no file of the stream outlives the stream."""
     rng = random.Random(1)
     async with running_stream(3, compression="s2") as stream:
@@ -268,7 +268,7 @@ async def test_a_follower_killed_while_it_erases_from_a_compressed_file_finishes
 
 @_needs_proc
 @coroutine
-async def test_a_follower_that_missed_a_secure_delete_receives_only_what_it_missed() -> None:
+async def test_follower_catches_up_on_a_secure_delete_without_a_full_copy() -> None:
     """In a stream of 150 MiB, the follower copies only a small part, and no server loads the stream into memory."""
     async with running_stream(3) as stream:
         await stream.fill(150 * 1024, 1024)
@@ -309,7 +309,7 @@ async def test_many_secure_deletes_leave_few_files() -> None:
 
 @pytest.mark.parametrize("replicas", [1, 3])
 @coroutine
-async def test_a_stream_keeps_working_after_its_segment_number_passes_2_to_the_24(replicas: int) -> None:
+async def test_stream_works_after_its_segment_number_passes_2_to_the_24(replicas: int) -> None:
     """Old and new messages stay readable, although the wrapped numbers reach those of the old segments."""
     async with running_stream(replicas) as stream:
 
@@ -381,7 +381,7 @@ async def test_a_full_disk_refuses_publishes_and_serves_reads_and_purges(small_d
 
 
 @coroutine
-async def test_a_flipped_bit_in_the_metadata_log_of_a_standalone_server_loses_no_stream() -> None:
+async def test_flipped_bit_in_a_standalone_metadata_log_loses_no_stream() -> None:
     """The streams after the damaged entry keep their messages, and a new stream can be created."""
     async with running_stream(1) as stream:
         for name in ("SECOND", "THIRD"):
@@ -400,7 +400,7 @@ async def test_a_flipped_bit_in_the_metadata_log_of_a_standalone_server_loses_no
 
 @pytest.mark.req("CLU-REC-008")
 @coroutine
-async def test_a_server_that_is_far_behind_is_healthy_only_with_all_messages() -> None:
+async def test_lagging_server_reports_healthy_only_after_catching_up() -> None:
     """An orchestrator may stop the next server as soon as this one reports 200."""
     async with running_stream(3) as stream:
         follower = stream.servers["n3"]
@@ -412,7 +412,7 @@ async def test_a_server_that_is_far_behind_is_healthy_only_with_all_messages() -
 
 
 @coroutine
-async def test_a_follower_stays_near_its_own_storage_limit_and_is_unhealthy() -> None:
+async def test_follower_at_its_storage_limit_stops_growing_and_is_unhealthy() -> None:
     """The two other servers accept five times the follower's limit."""
 
     def make_server(*flags: str, port: int, **_: object) -> ServerProcess:

@@ -57,7 +57,7 @@ def _start(stack: ExitStack, kind: Kind, blocks: list[str], extra: str = "") -> 
 
 @pytest.mark.req("CFG-CLS-002", "LEAF-RMT-003")
 @pytest.mark.parametrize("kind", KINDS)
-def test_discovered_servers_are_checked_against_the_configured_name(kind: Kind, tmp_path: Path) -> None:
+def test_discovered_servers_are_verified_against_the_seed_host_name(kind: Kind, tmp_path: Path) -> None:
     """Three servers with one seed form a full mesh, and a leaf moves to a hub server that it has discovered."""
     authority = Authority(tmp_path)
     tls = _tls(authority, "member", SEED_NAME)
@@ -75,7 +75,7 @@ def test_discovered_servers_are_checked_against_the_configured_name(kind: Kind, 
 
 @pytest.mark.req("CFG-CLS-002")
 @pytest.mark.slow
-def test_a_discovered_server_needs_the_configured_name_or_its_own_address(tmp_path: Path) -> None:
+def test_discovered_server_certificate_needs_the_seed_name_or_its_ip(tmp_path: Path) -> None:
     """A certificate for the dialed IP address is also accepted, and a certificate for any other name is not."""
     authority = Authority(tmp_path)
     address, other = x509.IPAddress(ip_address("127.0.0.1")), x509.DNSName("other.example")

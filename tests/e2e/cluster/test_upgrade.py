@@ -277,7 +277,7 @@ def _is_migrated(server: ServerProcess) -> bool:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("compression", ["none", "s2"])
-def test_followers_catch_up_with_secure_deletes_during_an_upgrade_from_0_3_0(tmp_path: Path, compression: str) -> None:
+def test_mixed_0_3_0_cluster_catches_up_on_secure_deletes(tmp_path: Path, compression: str) -> None:
     """A lagging and a wiped follower of either version catch up with a leader of the other, and lose nothing."""
     old = check_out("0.3.0", tmp_path / "old")
 
@@ -320,7 +320,7 @@ def test_followers_catch_up_with_secure_deletes_during_an_upgrade_from_0_3_0(tmp
 @pytest.mark.slow
 @pytest.mark.parametrize("kind", ["alone", "cluster"])
 @pytest.mark.parametrize("origin", ["new", "migrated"])
-def test_version_0_3_0_leaves_a_store_of_the_current_format_unchanged(tmp_path: Path, origin: str, kind: str) -> None:
+def test_version_0_3_0_refuses_a_current_store_without_changing_it(tmp_path: Path, origin: str, kind: str) -> None:
     """An attempt to roll back fails at startup, and says that a later version wrote the store."""
     old = check_out("0.3.0", tmp_path / "old")
 
@@ -359,7 +359,7 @@ def test_version_0_3_0_leaves_a_store_of_the_current_format_unchanged(tmp_path: 
 @pytest.mark.slow
 @pytest.mark.parametrize("version", ["0.1.0", "0.2.0"])
 @pytest.mark.parametrize("kind", ["alone", "cluster"])
-def test_a_released_version_leaves_a_store_of_format_5_unchanged(tmp_path: Path, version: str, kind: str) -> None:
+def test_older_versions_refuse_a_format_5_store_without_changing_it(tmp_path: Path, version: str, kind: str) -> None:
     """An attempt to roll back fails at startup, and does not treat the newer logs as damaged."""
     sample, store = unpacked(Path(samples.__file__).parent / "version_5" / kind / "n1.zip"), tmp_path / "jetstream"
     for name in sample.list(""):
@@ -391,7 +391,7 @@ async def _arrives(source: Client, target: Client, subject: str, headers: dict[s
 
 
 @pytest.mark.long
-def test_no_newer_frame_is_sent_to_a_server_of_0_2_0(tmp_path: Path) -> None:
+def test_upgraded_server_keeps_its_routes_to_servers_of_0_2_0(tmp_path: Path) -> None:
     """Leaf nodes, traces, API requests, account usage and step-downs on an upgraded server break no route."""
 
     async def scenario(cluster: MixedCluster, leaf: ServerProcess) -> None:
@@ -423,7 +423,7 @@ def test_no_newer_frame_is_sent_to_a_server_of_0_2_0(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_server_of_0_1_0_is_refused_and_nobody_exits(tmp_path: Path) -> None:
+def test_route_to_a_server_of_0_1_0_is_refused_without_a_crash(tmp_path: Path) -> None:
     """Both sides log why there is no route, the old servers keep serving, and their stores open after an upgrade."""
     refusal = "runs a version of refjs that is too old to form a cluster"
 

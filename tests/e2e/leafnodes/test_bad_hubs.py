@@ -1,4 +1,4 @@
-"""A leaf whose hub is none, or not the one that it trusts, says so, tries again, and serves its own clients."""
+"""A leaf whose remote is not a hub, or is not trusted, logs the error, retries, and keeps serving its clients."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ BEHAVIOURS: dict[str, tuple[str, Behaviour]] = {
 
 @contextmanager
 def peer(behaviour: Behaviour) -> Iterator[int]:
-    """Do the same to everybody who connects; give the port."""
+    """Yield the port of a listener that applies ``behaviour`` to every connection."""
     kept: list[socket.socket] = []
 
     def serve(listener: socket.socket) -> None:
@@ -55,7 +55,7 @@ def peer(behaviour: Behaviour) -> Iterator[int]:
 
 
 async def served(leaf: RefjsSide) -> None:
-    """Let a client of the leaf hear itself."""
+    """Check that a client of the leaf receives its own message."""
     async with connected(leaf) as client:
         subscription = await client.subscribe("own")
         await client.publish("own", b"x")
@@ -64,8 +64,8 @@ async def served(leaf: RefjsSide) -> None:
 
 @pytest.mark.req("LEAF-RMT-001", "LEAF-RMT-002")
 @pytest.mark.parametrize("name", BEHAVIOURS)
-def test_what_is_no_hub_harms_nobody(name: str) -> None:
-    """The first failure is logged, the next attempt comes, clients notice nothing."""
+def test_leaf_keeps_serving_if_its_remote_is_not_a_hub(name: str) -> None:
+    """The first failure is logged, the leaf tries again, and its clients are unaffected."""
     scheme, behaviour = BEHAVIOURS[name]
     with peer(behaviour) as port:
         remote = f'{{url: "{scheme}://127.0.0.1:{port}", first_info_timeout: "200ms"}}'
@@ -78,8 +78,8 @@ def test_what_is_no_hub_harms_nobody(name: str) -> None:
 
 @pytest.mark.req("LEAF-CON-001")
 @pytest.mark.parametrize("first", [True, False], ids=["handshake-first", "after-info"])
-def test_a_hub_that_is_not_trusted_gets_no_credentials(tmp_path: Path, *, first: bool) -> None:
-    """Its certificate must be of an authority that the remote names."""
+def test_leaf_rejects_a_hub_with_an_untrusted_certificate(tmp_path: Path, *, first: bool) -> None:
+    """The hub's certificate must come from an authority that the remote names."""
     server, others = Authority(tmp_path).server(), Authority(tmp_path, "others")
     how = f"handshake_first: {str(first).lower()}"
     pair = f'cert_file: "{server.cert_file}", key_file: "{server.key_file}"'

@@ -1,4 +1,4 @@
-"""A leaf of a cluster: it hears of all servers, and stays a leaf when the one that it was connected to has gone."""
+"""A leaf of a hub cluster discovers all hub servers, and reconnects to another if its server stops."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ KINDS = [
     pytest.param(RefjsServer, RealServer, id="refjs/real", marks=pytest.mark.peer),
     pytest.param(RealServer, RefjsServer, id="real/refjs", marks=pytest.mark.peer),
 ]
-"""Hub and leaf."""
+"""The kinds of the hub and the leaf."""
 
 
 @pytest.mark.req("LEAF-RMT-001", "LEAF-CON-001")
 @pytest.mark.parametrize(("hub_kind", "leaf_kind"), KINDS)
 @pytest.mark.long
-def test_a_leaf_goes_on_with_a_server_that_came_later(hub_kind: Kind, leaf_kind: Kind) -> None:
-    """A leaf that knows one server of its hub is told of another one that joins, and goes there in its place."""
+def test_leaf_fails_over_to_a_hub_server_that_joined_later(hub_kind: Kind, leaf_kind: Kind) -> None:
+    """A leaf that knows one hub server learns of another that joins, and reconnects there after the first stops."""
     listening = 'leafnodes { listen: "127.0.0.1:-1" }'
     with ClusterProcesses(hub_kind, 2, jetstream=False, config=listening) as cluster:
         first, second = cluster.servers.values()
@@ -44,7 +44,7 @@ def test_a_leaf_goes_on_with_a_server_that_came_later(hub_kind: Kind, leaf_kind:
 
 
 def _told(hub: ServerProcess) -> list[str]:
-    """Return where the greeting of ``hub`` sends leaf nodes."""
+    """Return the leaf node URLs in the INFO of ``hub``."""
     found = re.search(r"Listening for leafnode connections on \S*:(\d+)", hub.log)
     assert found is not None
     with socket.create_connection((hub.host, int(found[1])), 5) as leaf:

@@ -1,4 +1,4 @@
-"""A hub and a leaf, each standalone or a cluster of three, behave as one system, also if one side is nats-server."""
+"""A hub and a leaf, each standalone or a cluster of three, behave as one system, even if one side is nats-server."""
 
 from __future__ import annotations
 
@@ -176,7 +176,7 @@ async def check_all(hub: Site, leaf: Site) -> None:
 @pytest.mark.req("LEAF-CLU-001", "LEAF-CLU-002", "LEAF-DOM-001", "LEAF-RMT-001")
 @pytest.mark.parametrize(("hub_kind", "hubs", "leaf_kind", "leaves"), _layouts())
 def test_every_message_arrives_once(hub_kind: str, hubs: int, leaf_kind: str, leaves: int) -> None:
-    """Messages, queue groups, streams, buckets, mirrors and sources work, also after servers stop and restart."""
+    """Messages, queue groups, streams, buckets, mirrors and sources work, even after servers stop and restart."""
 
     async def scenario(hub: Site, leaf: Site) -> None:
         async with clients_of(hub, leaf) as clients:
@@ -196,8 +196,8 @@ def test_every_message_arrives_once(hub_kind: str, hubs: int, leaf_kind: str, le
 
 
 @pytest.mark.req("LEAF-CLU-003", "LEAF-CON-010")
-def test_a_standalone_server_has_the_name_in_its_cluster_block() -> None:
-    """The name counts without a cluster port, on the hub and on the leaf. A leaf without one uses its own name."""
+def test_standalone_server_uses_its_cluster_name_for_leaf_links() -> None:
+    """The name applies without a cluster port, on a hub and on a leaf. A leaf without one uses its server name."""
     with RefjsSide('cluster {name: same}\nleafnodes: {listen: "127.0.0.1:-1"}') as hub:
         remote = f'leafnodes: {{remotes: [{{url: "nats://127.0.0.1:{hub.leaf_port}"}}]}}'
         with RefjsSide(f"cluster {{name: same}}\n{remote}") as leaf:

@@ -1,4 +1,4 @@
-"""The guide to leaf nodes tells the truth: its two configurations make a link."""
+"""The two configurations in the guide to leaf nodes form a working link."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ def configurations() -> list[str]:
 
 @pytest.mark.req("LEAF-RMT-002", "LEAF-DOM-001")
 @pytest.mark.parametrize("kind", [RefjsSide, pytest.param(RealSide, marks=pytest.mark.peer)])
-def test_the_example_of_the_guide_works(kind: Kind) -> None:
-    """Both log what the guide shows, and each other's JetStream is there."""
+def test_documented_hub_and_leaf_reach_each_others_domain(kind: Kind) -> None:
+    """The log has the lines that the guide shows, and each side can reach the other's JetStream."""
     hub, leaf = configurations()
 
     async def scenario(above: Side, below: Side) -> None:

@@ -1,4 +1,4 @@
-"""Mirrors and sources across a leaf node link, from refjs and the released nats-server, each of them hub and leaf."""
+"""Mirrors and sources across a leaf node link, with refjs and nats-server in each role."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ TIMEOUT = 4 * SECONDS
 
 @pytest.fixture(scope="module", params=KINDS, name="pair")
 def _pair(request: pytest.FixtureRequest) -> Iterator[Pair]:
-    """Give a hub and a leaf, each with a JetStream domain of its own."""
+    """Yield a hub and a leaf, each with its own JetStream domain."""
     yield from opened(request.param)
 
 
 async def api(client: Client, endpoint: str, **body: object) -> dict[str, Any]:
-    """Return the answer of the API at the client's own side."""
+    """Return the response of the JetStream API on the client's own side."""
     answer: dict[str, Any] = json.loads(await asked(client, f"$JS.API.{endpoint}", json.dumps(body).encode()))
     return answer
 
@@ -50,7 +50,7 @@ async def copied(client: Client, name: str, count: int) -> list[tuple[int | None
 
 
 async def copy_across(here: Client, there: Client, domain: str) -> None:
-    """Copy a stream of ``domain``, which is there, to here."""
+    """Create a stream in ``domain`` through ``there``, and copy it through ``here``."""
     name = f"O{domain}"
     await api(there, f"STREAM.CREATE.{name}", name=name, subjects=[f"{name}.*"])
     await fill(there, name, 5)
@@ -72,7 +72,7 @@ async def copy_across(here: Client, there: Client, domain: str) -> None:
 
 @pytest.mark.req("STR-MIR-001", "STR-MIR-004", "STR-SRC-001", "STR-MIR-013")
 @pytest.mark.parametrize("origin", ["hub", "leaf"])
-def test_a_stream_is_copied_across_the_link(pair: Pair, origin: str) -> None:
+def test_stream_is_mirrored_and_sourced_across_the_link(pair: Pair, origin: str) -> None:
     """Either side mirrors and sources a stream of the other one's domain."""
 
     async def run() -> None:

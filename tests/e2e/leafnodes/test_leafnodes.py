@@ -1,4 +1,4 @@
-"""A leaf of each kind under a hub of each kind: refjs and the released nats-server take each other for their own."""
+"""Leaf nodes work with every combination of refjs and nats-server as the hub and the leaf."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ UP = "JetStream using domains"
 
 
 def kinds(names: str) -> pytest.ParameterSet:
-    """Return the hub and the leaf that ``names`` says, as parameters of a test."""
+    """Return the kinds of hub and leaf in ``names`` as a test parameter."""
     by_name: dict[str, Kind] = {"refjs": RefjsSide, "real": RealSide}
     hub, leaf = names.split("/")
     marks = [pytest.mark.peer] if "real" in names else []
@@ -46,7 +46,7 @@ def kinds(names: str) -> pytest.ParameterSet:
 
 
 KINDS = [kinds(names) for names in ("refjs/refjs", "refjs/real", "real/refjs", "real/real")]
-"""Hub and leaf; the last is the control: what two released servers do."""
+"""The kinds of the hub and the leaf. The last pair, with two nats-servers, is the control."""
 
 
 @dataclass
@@ -57,7 +57,7 @@ class Pair:
     leaf: Side
 
     def play(self, scenario: Callable[[Client, Client], Awaitable[None]], **options: str) -> None:
-        """Run ``scenario`` with a client of the hub and one of the leaf, within its time."""
+        """Run ``scenario`` with a client of the hub and a client of the leaf, within a time limit."""
 
         async def run() -> None:
             async with connected(self.hub, **options) as hub, connected(self.leaf) as leaf:
@@ -67,7 +67,7 @@ class Pair:
 
 
 def opened(kinds: tuple[Kind, Kind], hub: str = HUB, leaf: str = LEAF, sign: str = UP) -> Iterator[Pair]:
-    """Start a hub and a leaf, and give both once their logs say ``sign``; the leaf ends first."""
+    """Start a hub and a leaf, and yield them after both have logged ``sign``. The leaf stops first."""
     with kinds[0](hub) as above, kinds[1](leaf.replace("PORT", str(above.leaf_port))) as below:
         assert above.logs(sign), above.log
         assert below.logs(sign), below.log
@@ -76,13 +76,13 @@ def opened(kinds: tuple[Kind, Kind], hub: str = HUB, leaf: str = LEAF, sign: str
 
 @pytest.fixture(scope="module", params=KINDS, name="pair")
 def _pair(request: pytest.FixtureRequest) -> Iterator[Pair]:
-    """Give a hub and a leaf, for all scenarios of their kinds."""
+    """Yield a hub and a leaf that are shared by all scenarios of their kinds."""
     yield from opened(request.param)
 
 
 @pytest.mark.req("LEAF-INT-001", "LEAF-MSG-001", "LEAF-OPS-003", "LEAF-CON-002", "LEAF-CON-003", "LEAF-CON-004")
 def test_requests_are_answered_across_the_link(pair: Pair) -> None:
-    """Whoever responds, hub or leaf, is asked from the other side, with headers."""
+    """A responder on either side receives requests, with their headers, from the other side."""
 
     async def scenario(hub: Client, leaf: Client) -> None:
         for number, (here, there) in enumerate(permutations((hub, leaf))):
@@ -94,7 +94,7 @@ def test_requests_are_answered_across_the_link(pair: Pair) -> None:
 
 @pytest.mark.req("LEAF-MSG-002", "LEAF-OPS-002")
 def test_a_queue_group_spans_the_link_and_prefers_its_own_side(pair: Pair) -> None:
-    """Each request is answered once: by the members at hand, and by those behind the link when these are gone."""
+    """Each request is answered once: by a local member if there is one, and otherwise by one across the link."""
 
     async def scenario(hub: Client, leaf: Client) -> None:
         for number, (here, there) in enumerate(permutations((hub, leaf))):
@@ -108,7 +108,7 @@ def test_a_queue_group_spans_the_link_and_prefers_its_own_side(pair: Pair) -> No
 
 
 @pytest.mark.req("LEAF-MSG-004")
-def test_a_request_that_nobody_hears_is_refused_at_once(pair: Pair) -> None:
+def test_request_without_subscribers_gets_no_responders(pair: Pair) -> None:
     """Both sides know that there are no responders anywhere."""
 
     async def scenario(hub: Client, leaf: Client) -> None:
@@ -135,7 +135,7 @@ async def stored(client: Client, subject: str, body: bytes) -> bytes:
 
 
 async def use_jetstream(client: Client, domain: str) -> None:
-    """Store, consume and acknowledge in the domain of the other side, and put something into a bucket there."""
+    """Publish, consume and acknowledge in the domain of the other side, and write to a bucket there."""
     js = client.jetstream(domain=domain)
     await asked(client, f"$JS.{domain}.API.INFO")
     await js.add_stream(name=f"S-{domain}", subjects=[f"s.{domain}"])
@@ -153,7 +153,7 @@ async def use_jetstream(client: Client, domain: str) -> None:
 
 @pytest.mark.req("LEAF-DOM-001", "LEAF-MSG-003", "LEAF-PRM-004", "CLU-DOM-001")
 def test_jetstream_is_reached_through_its_domain(pair: Pair) -> None:
-    """Streams, consumers and acknowledgements, and buckets, of either side serve the clients of the other."""
+    """The streams, consumers and buckets of each side serve the clients of the other side."""
 
     async def scenario(hub: Client, leaf: Client) -> None:
         await use_jetstream(leaf, "hub")
@@ -166,8 +166,8 @@ def test_jetstream_is_reached_through_its_domain(pair: Pair) -> None:
 
 @pytest.mark.req("LEAF-RMT-001", "LEAF-RMT-002")
 @pytest.mark.parametrize("kinds", KINDS)
-def test_a_leaf_comes_back_when_its_hub_does(kinds: tuple[Kind, Kind]) -> None:
-    """After a restart of the hub both sides hear of each other's interest again."""
+def test_leaf_reconnects_after_a_hub_restart(kinds: tuple[Kind, Kind]) -> None:
+    """After a restart of the hub, both sides learn each other's interest again."""
 
     async def after(pair: Pair) -> None:
         async with connected(pair.leaf) as leaf:
@@ -196,8 +196,8 @@ accounts: {B: {users: [
 
 @pytest.mark.req("LEAF-PRM-001", "LEAF-PRM-002", "LEAF-PRM-003", "LEAF-AUT-001")
 @pytest.mark.parametrize("kinds", KINDS)
-def test_permissions_hold_on_both_sides(kinds: tuple[Kind, Kind]) -> None:
-    """What the leaf's user may not do, and what the remote denies, does not cross; the rest does."""
+def test_user_permissions_and_deny_lists_filter_the_link(kinds: tuple[Kind, Kind]) -> None:
+    """A subject does not cross if the leaf's user lacks permission or the remote denies it. Other subjects do."""
     remote = '{url: "nats-leaf://leaf:pw@127.0.0.1:PORT", deny_imports: "sub.denied", deny_exports: "pub.denied"}'
 
     async def scenario(hub: Client, leaf: Client) -> None:
@@ -228,7 +228,7 @@ def test_permissions_hold_on_both_sides(kinds: tuple[Kind, Kind]) -> None:
 @pytest.mark.req("LEAF-AUT-001", "LEAF-CON-005")
 @pytest.mark.parametrize("kinds", KINDS)
 def test_wrong_credentials_are_refused(kinds: tuple[Kind, Kind]) -> None:
-    """The leaf logs what the hub says."""
+    """The leaf logs the hub's error."""
     leaf = 'server_name: leaf\nleafnodes: {remotes: [{url: "nats-leaf://leaf:bad@127.0.0.1:PORT"}]}'
     with kinds[0](LIMITED) as hub, kinds[1](leaf.replace("PORT", str(hub.leaf_port))) as below:
         assert below.logs("Leafnode Error 'Authorization Violation'"), below.log
@@ -237,8 +237,8 @@ def test_wrong_credentials_are_refused(kinds: tuple[Kind, Kind]) -> None:
 
 @pytest.mark.req("LEAF-CON-002", "PRO-AUT-003")
 @pytest.mark.parametrize("kinds", KINDS)
-def test_a_key_lets_a_leaf_in(kinds: tuple[Kind, Kind]) -> None:
-    """The hub's challenge is signed by the key that the remote names."""
+def test_leaf_authenticates_with_an_nkey(kinds: tuple[Kind, Kind]) -> None:
+    """The leaf signs the hub's nonce with the key that the remote names."""
     key = user_key()
     hub = f'server_name: hub\nleafnodes: {{listen: "127.0.0.1:-1"}}\nauthorization: {{users: [{{nkey: {key.public}}}]}}'
     leaf = f'server_name: leaf\nleafnodes: {{remotes: [{{url: "nats-leaf://127.0.0.1:PORT", nkey: {key.seed}}}]}}'
@@ -248,8 +248,8 @@ def test_a_key_lets_a_leaf_in(kinds: tuple[Kind, Kind]) -> None:
 
 @pytest.mark.req("LEAF-LOP-001")
 @pytest.mark.parametrize("kinds", KINDS)
-def test_a_loop_is_refused(kinds: tuple[Kind, Kind]) -> None:
-    """Of two servers that are each other's hub, one notices and says so."""
+def test_leaf_loop_is_detected_and_logged(kinds: tuple[Kind, Kind]) -> None:
+    """If the leaf connections of three servers form a loop, one of the servers detects and logs it."""
     listening = 'leafnodes: {listen: "127.0.0.1:-1"'
     with kinds[0](f"server_name: first\n{listening}}}") as one:
         to_one = f'{{url: "nats-leaf://127.0.0.1:{one.leaf_port}"}}'
@@ -264,8 +264,8 @@ def test_a_loop_is_refused(kinds: tuple[Kind, Kind]) -> None:
 @pytest.mark.req("LEAF-CON-001", "PRO-AUT-012")
 @pytest.mark.parametrize("first", [False, True], ids=["after-info", "handshake-first"])
 @pytest.mark.parametrize("kinds", KINDS)
-def test_tls_protects_a_link(kinds: tuple[Kind, Kind], tmp_path: Path, *, first: bool) -> None:
-    """The leaf verifies the hub, the hub the leaf, and messages cross."""
+def test_link_works_over_mutual_tls(kinds: tuple[Kind, Kind], tmp_path: Path, *, first: bool) -> None:
+    """The leaf and the hub verify each other's certificates, and messages cross the link."""
     authority = Authority(tmp_path)
     server, client = authority.server(), authority.client()
     files = f'ca_file: "{authority.ca_file}", handshake_first: {str(first).lower()}'
@@ -283,8 +283,8 @@ def test_tls_protects_a_link(kinds: tuple[Kind, Kind], tmp_path: Path, *, first:
 
 @pytest.mark.req("LEAF-CON-009")
 @pytest.mark.parametrize("kinds", KINDS)
-def test_a_leaf_comes_by_websocket(kinds: tuple[Kind, Kind]) -> None:
-    """Over the hub's WebSocket listener the link is the same."""
+def test_leaf_connects_over_websocket(kinds: tuple[Kind, Kind]) -> None:
+    """A link through the hub's WebSocket listener works like any other."""
     hub = 'server_name: hub\nwebsocket: {listen: "127.0.0.1:-1", no_tls: true}\nleafnodes: {listen: "127.0.0.1:-1"}'
 
     async def scenario(hub: Client, leaf: Client) -> None:
@@ -301,7 +301,7 @@ def test_a_leaf_comes_by_websocket(kinds: tuple[Kind, Kind]) -> None:
 
 @pytest.mark.req("LEAF-CON-009", "CFG-WS-001")
 @pytest.mark.parametrize("kinds", KINDS)
-def test_a_leaf_comes_by_secure_websocket(kinds: tuple[Kind, Kind], tmp_path: Path) -> None:
+def test_leaf_connects_over_secure_websocket(kinds: tuple[Kind, Kind], tmp_path: Path) -> None:
     """A ``wss`` remote verifies the hub's WebSocket listener, and messages cross."""
     authority = Authority(tmp_path)
     pair = authority.server()
@@ -321,8 +321,8 @@ def test_a_leaf_comes_by_secure_websocket(kinds: tuple[Kind, Kind], tmp_path: Pa
 
 @pytest.mark.req("LEAF-AUT-001", "PRO-AUT-002")
 @pytest.mark.parametrize("kinds", KINDS)
-def test_a_leaf_with_a_hashed_password_comes_in(kinds: tuple[Kind, Kind]) -> None:
-    """A hub that knows only the hash of a leaf's password lets it in."""
+def test_leaf_authenticates_against_a_bcrypt_password(kinds: tuple[Kind, Kind]) -> None:
+    """A hub that has only the hash of a leaf's password admits the leaf."""
     digest = bcrypt.hashpw(b"pw", bcrypt.gensalt(4, prefix=b"2a")).decode()
     user = f'{{user: leaf, password: "{digest}"}}'
     hub = f'server_name: hub\nleafnodes: {{listen: "127.0.0.1:-1", authorization: {{users: [{user}]}}}}'
@@ -338,8 +338,8 @@ def test_a_leaf_with_a_hashed_password_comes_in(kinds: tuple[Kind, Kind]) -> Non
 
 @pytest.mark.req("LEAF-CON-002", "PRO-AUT-004")
 @pytest.mark.parametrize("kinds", KINDS)
-def test_credentials_let_a_leaf_in(kinds: tuple[Kind, Kind], tmp_path: Path) -> None:
-    """A hub in operator mode takes a leaf with a user's token and key into the user's account."""
+def test_leaf_authenticates_with_a_creds_file_in_operator_mode(kinds: tuple[Kind, Kind], tmp_path: Path) -> None:
+    """A hub in operator mode binds a leaf that has a user's JWT and key to that user's account."""
     realm = Realm()
     file = realm.credentials(tmp_path / "leaf.creds", realm.account)
     hub = f'server_name: hub\nleafnodes: {{listen: "127.0.0.1:-1"}}\n{realm.config("MEMORY")}'
@@ -355,8 +355,8 @@ def test_credentials_let_a_leaf_in(kinds: tuple[Kind, Kind], tmp_path: Path) -> 
 
 @pytest.mark.req("LEAF-AUT-001", "PRO-AUT-006")
 @pytest.mark.parametrize("kinds", KINDS)
-def test_a_service_decides_about_leafs_too(kinds: tuple[Kind, Kind]) -> None:
-    """Where an auth callout is configured, its service says into which account a leaf comes."""
+def test_auth_callout_assigns_a_leaf_to_an_account(kinds: tuple[Kind, Kind]) -> None:
+    """If an auth callout is configured, its service chooses the account of a leaf."""
     hub = f"""
         server_name: hub
         leafnodes: {{listen: "127.0.0.1:-1"}}

@@ -44,7 +44,7 @@ def test_max_connect_line_limits_only_connect(kind: Kind) -> None:
 
 @pytest.mark.req("PRO-OPS-012")
 @pytest.mark.parametrize("kind", NEWEST)
-def test_operator_mode_has_room_for_large_jwts(kind: Kind) -> None:
+def test_operator_mode_allows_long_connect_lines_for_jwts(kind: Kind) -> None:
     """In operator mode, a long CONNECT line reaches authentication unless max_control_line has been lowered."""
     config = f"operator: {operator_token(operator_key())}\nresolver: MEM\n"
     connect = b'CONNECT {"jwt":"%b"}\r\n' % (b"x" * 9_000)

@@ -1,4 +1,4 @@
-"""A configuration read again while the server runs: what changes, what is refused, what the log says (CFG-RLD)."""
+"""Configuration reloads: which changes apply, which are rejected, and what is logged (CFG-RLD)."""
 
 from __future__ import annotations
 
@@ -28,12 +28,12 @@ ENDED = "Reloaded server configuration (sha256:"
 
 
 def lines(server: ServerProcess) -> list[str]:
-    """Return the log without process ids, times, and what differs between two servers."""
+    """Return the log lines without process IDs, timestamps and server-specific values."""
     return [re.sub(r"^\[\d+\] (\S+ \S+ )?(?=\[)", "", line) for line in server.log.splitlines()]
 
 
 def reload(server: ServerProcess, path: Path, text: str) -> list[str]:
-    """Write another configuration, tell the server, and return what it logs about it."""
+    """Write a new configuration, signal the server, and return its log lines about the reload."""
     before = len(lines(server))
     path.write_text(text)
     server.send_signal(signal.SIGHUP)
@@ -47,7 +47,7 @@ def reload(server: ServerProcess, path: Path, text: str) -> list[str]:
 
 
 def exchange(server: ServerProcess, connect: bytes) -> bytes:
-    """Connect, say ``connect`` and PING, and return all until PONG or the end."""
+    """Connect, send ``connect`` and PING, and return everything up to the PONG or the end of the connection."""
     with socket.create_connection((server.host, server.port), timeout=30) as client:
         client.sendall(connect + b"PING\r\n")
         said = b""
@@ -117,14 +117,14 @@ REFUSED = [
     ("jetstream {store_dir: s1}", "jetstream {store_dir: s1, strict: false}"),
     ("jetstream {store_dir: s1}", 'jetstream {store_dir: s1, sync_interval: "1s"}'),
     ("", "max_payload: 100, max_pending: 10"),
-    ("", "nonsense: 1"),  # one fault at a time: of two, nats-server names either
+    ("", "nonsense: 1"),  # Only one error at a time, because nats-server reports either of two.
     ("", "port: x"),
     ("", "debug: ["),
 ]
 
 
 def play(kind: Kind, before: str, after: str) -> list[str]:
-    """Start a server on one configuration and return what it says about another."""
+    """Start a server with one configuration, reload it with another, and return the log lines."""
     with kind(config=f"server_name: a\n{before}\n", jetstream=False) as server:
         return reload(server, server.home / "server.conf", f"server_name: a\n{after}\n")
 
@@ -140,13 +140,13 @@ FROM_SOMETHING = [(before, after) for before, after in ACCEPTED + REFUSED if bef
 
 
 def _placed(lines: list[str]) -> list[str]:
-    """Return what was said without the place of a mistake for which nats-server names any field of the block."""
+    """Return the lines without the location of an error for which nats-server names an arbitrary field."""
     return [re.sub(r"FILE:\d+:\d+: (?=Authorization callouts)", "", line) for line in lines]
 
 
 @pytest.fixture(scope="module", name="pair")
 def _pair() -> Iterator[tuple[ServerProcess, ServerProcess]]:
-    """Give one server of each kind, which every test leaves with the configuration that it had."""
+    """Yield one server of each kind. Every test must restore the original configuration."""
     with RefjsServer(config=BASE, jetstream=False) as ours, RealServer(config=BASE, jetstream=False) as real:
         yield ours, real
 
@@ -156,8 +156,10 @@ def _pair() -> Iterator[tuple[ServerProcess, ServerProcess]]:
 @pytest.mark.parametrize(
     "after", [*FROM_NOTHING, *(pytest.param(after, marks=pytest.mark.peer(since)) for since, after in NEWER)]
 )
-def test_both_servers_say_the_same(pair: tuple[ServerProcess, ServerProcess], after: str) -> None:
-    """What is taken over and what is refused, and the words for it, are those of the released server."""
+def test_reload_that_adds_a_setting_logs_like_nats_server(
+    pair: tuple[ServerProcess, ServerProcess], after: str
+) -> None:
+    """refjs applies and rejects the same changes as nats-server, with the same log lines."""
     reported = [_placed(reload(server, server.home / "server.conf", f"{BASE}{after}\n")) for server in pair]
     reported[1] = [line.replace("\0", r"\x00") for line in reported[1]]  # nats-server logs a raw NUL; refjs escapes it
     assert reported[0] == reported[1]
@@ -169,8 +171,8 @@ def test_both_servers_say_the_same(pair: tuple[ServerProcess, ServerProcess], af
 @pytest.mark.req("CFG-RLD-001", "CFG-RLD-002", "CFG-RLD-006", "CFG-RLD-005")
 @pytest.mark.parametrize(("before", "after"), FROM_SOMETHING)
 @pytest.mark.long
-def test_what_is_given_up(before: str, after: str) -> None:
-    """What is configured and then no more, or otherwise, is taken over or refused as by the released server."""
+def test_reload_that_changes_or_removes_a_setting_logs_like_nats_server(before: str, after: str) -> None:
+    """A setting that is removed or changed is applied or rejected as in nats-server."""
     assert play(RefjsServer, before, after) == play(RealServer, before, after)
 
 
@@ -193,8 +195,8 @@ CLUSTERS = [
 @pytest.mark.req("CFG-RLD-002", "CFG-RLD-005", "CFG-RLD-006")
 @pytest.mark.parametrize(("cluster", "more", "accepted"), CLUSTERS)
 @pytest.mark.long
-def test_a_cluster_is_configured_anew(cluster: str, more: str, accepted: bool) -> None:  # noqa: FBT001 - a parameter
-    """Of the block all may change but where routes come in, and both servers say the same of it."""
+def test_cluster_block_reload_matches_nats_server(cluster: str, more: str, accepted: bool) -> None:  # noqa: FBT001 - a parameter
+    """Everything in the block except the listen address may change, and both servers log the same lines."""
     reported = play(RefjsServer, f"cluster {{{CLUSTER}}}", f"{cluster}\n{more}")
     assert reported == play(RealServer, f"cluster {{{CLUSTER}}}", f"{cluster}\n{more}")
     assert reported[-1].startswith("[INF] Reloaded server configuration") is accepted
@@ -203,8 +205,8 @@ def test_a_cluster_is_configured_anew(cluster: str, more: str, accepted: bool) -
 @pytest.mark.peer
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.req("CFG-RLD-002")
-def test_servers_find_together_under_another_password(kind: Kind) -> None:
-    """Once both have read it they are connected, and who is not to be advertised any more is not."""
+def test_servers_stay_clustered_after_a_route_password_reload(kind: Kind) -> None:
+    """After both servers reload, they are connected, and one with ``no_advertise`` is no longer advertised."""
     block = 'server_name: {}\ncluster {{ name: C, no_advertise: {}, listen: "127.0.0.1:{}", {} }}\n'
     ports = free_ports(2)
     access = "authorization {{user: a, password: {}}}"
@@ -238,8 +240,8 @@ def _others(server: ServerProcess) -> set[str]:
 @pytest.mark.peer
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.req("CFG-RLD-002")
-def test_a_server_goes_to_routes_that_are_new(kind: Kind) -> None:
-    """Two servers that know nothing of each other are a cluster once a reload has told one of them of the other."""
+def test_reload_connects_to_added_routes(kind: Kind) -> None:
+    """Two unconnected servers form a cluster after a reload gives one of them a route to the other."""
     block = 'server_name: {}\ncluster {{ name: C, listen: "127.0.0.1:{}", routes: [{}] }}\n'
     ports = free_ports(2)
     with (
@@ -252,8 +254,8 @@ def test_a_server_goes_to_routes_that_are_new(kind: Kind) -> None:
 
 
 @pytest.mark.req("CFG-RLD-002")
-def test_a_route_that_is_written_differently_stays() -> None:
-    """Whoever is connected stays when only the URL has changed."""
+def test_reload_keeps_a_route_whose_url_is_only_rewritten() -> None:
+    """An established route stays connected if only the form of its URL changes."""
     block = 'server_name: {}\ncluster {{ name: C, listen: "127.0.0.1:{}", routes: [{}] }}\n'
     ports = free_ports(2)
     before = block.format("n1", ports[0], f'"nats://127.0.0.1:{ports[1]}"')
@@ -270,15 +272,15 @@ def test_a_route_that_is_written_differently_stays() -> None:
 
 
 def _routes(server: ServerProcess) -> list[int]:
-    """Return the numbers of the routes in use."""
+    """Return the IDs of the active routes."""
     with urllib.request.urlopen(f"{server.monitor_url}/routez", timeout=10) as answer:
         return [route["rid"] for route in json.load(answer)["routes"]]
 
 
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.req("CFG-RLD-001", "CFG-RLD-002")
-def test_users_come_and_go(kind: Kind) -> None:
-    """Users that are removed are cut off, new ones get in, and a bad file changes nothing."""
+def test_reload_disconnects_removed_users_and_admits_new_ones(kind: Kind) -> None:
+    """Removed users are disconnected, new users can connect, and an invalid file changes nothing."""
     users = "authorization {{ users: [ {{user: {}, password: x}} ] }}\n"
     first = b'CONNECT {"user":"first","pass":"x","verbose":false}\r\n'
     second = b'CONNECT {"user":"second","pass":"x","verbose":false}\r\n'
@@ -293,15 +295,15 @@ def test_users_come_and_go(kind: Kind) -> None:
             client.sendall(b"PING\r\n")
             assert client.recv(65_536) == b"PONG\r\n"
             assert ENDED in reload(server, path, users.format("second"))[-1]
-            assert client.recv(65_536) == b""  # cut off without a word
+            assert client.recv(65_536) == b""  # The server closes the connection without an error.
         assert b"'Authorization Violation'" in exchange(server, first)
         assert exchange(server, second).endswith(b"PONG\r\n")
 
 
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.req("CFG-RLD-003")
-def test_max_payload_is_for_everybody(kind: Kind) -> None:
-    """A new max_payload holds for those who are connected, be it smaller or larger, and for those who come."""
+def test_reloaded_max_payload_applies_to_old_and_new_connections(kind: Kind) -> None:
+    """A smaller or larger max_payload applies to both existing and new connections."""
     body = b"x" * 100
     publish = b"PUB a 100\r\n" + body + b"\r\nPING\r\n"
     with kind(config="max_payload: 10\n", jetstream=False) as server:
@@ -323,8 +325,8 @@ def test_max_payload_is_for_everybody(kind: Kind) -> None:
 
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.req("CFG-RLD-003")
-def test_too_many_are_closed(kind: Kind) -> None:
-    """Of more connections than are allowed from now on, as many as are too many are told so and closed."""
+def test_lowering_max_connections_closes_the_excess(kind: Kind) -> None:
+    """If there are more connections than the new limit allows, the excess ones get an error and are closed."""
     with kind(config="debug: false\n", jetstream=False) as server, ExitStack() as stack:
         clients = [
             stack.enter_context(socket.create_connection((server.host, server.port), timeout=30)) for _ in range(5)
@@ -347,8 +349,8 @@ def test_too_many_are_closed(kind: Kind) -> None:
 
 @pytest.mark.peer
 @pytest.mark.req("CFG-RLD-002", "CFG-TOP-010")
-def test_tls_comes_and_goes(tmp_path: Path) -> None:
-    """TLS is switched on, given another certificate or timeout, and off; new connections are told so at once."""
+def test_reload_enables_changes_and_disables_tls(tmp_path: Path) -> None:
+    """Reloads enable TLS, change its certificate and timeout, and disable it. New connections see each change."""
     authority = Authority(tmp_path)
     first, second = (
         f'tls {{ cert_file: "{pair.cert_file}", key_file: "{pair.key_file}" }}\n'
@@ -366,8 +368,8 @@ def test_tls_comes_and_goes(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.req("CFG-CLI-007", "CFG-RLD-001")
-def test_flags_stay_above_the_file(kind: Kind) -> None:
-    """After a reload the flags hold as before, whatever the file says."""
+def test_flags_still_override_the_file_after_a_reload(kind: Kind) -> None:
+    """After a reload, the flags still take precedence over the file."""
     with kind("-D", config="debug: false\n", jetstream=False) as server:
         reported = reload(server, server.home / "server.conf", "debug: false\nport: 4\nhost: 1.2.3.4\nmax_payload: 9\n")
         assert [line for line in reported if "debug" in line] == []
@@ -376,8 +378,8 @@ def test_flags_stay_above_the_file(kind: Kind) -> None:
 
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.req("CFG-RLD-007")
-def test_jetstream_comes_and_goes(kind: Kind) -> None:
-    """JetStream is switched on, off and on again while the server runs; what was stored on disk is there again."""
+def test_reload_disables_and_reenables_jetstream_keeping_file_streams(kind: Kind) -> None:
+    """JetStream is enabled, disabled and enabled again by reloads. The file streams are then available again."""
     with kind(config=BASE, jetstream=False) as server:
         path = server.home / "server.conf"
         enabled = f'{BASE}jetstream {{store_dir: "{server.home}/js"}}\n'
@@ -396,7 +398,7 @@ def test_jetstream_comes_and_goes(kind: Kind) -> None:
 
 
 def _ask(server: ServerProcess, endpoint: str, body: str = "", subject: str = "") -> bytes:
-    """Return what answers a request within a second."""
+    """Return the response to a request, if one arrives within a second."""
     hello = b'CONNECT {"verbose":false,"headers":true,"no_responders":true}\r\nSUB inbox 1\r\n'
     request = f"PUB {subject or f'$JS.API.{endpoint}'} inbox {len(body)}\r\n{body}\r\n"
     with socket.create_connection((server.host, server.port), timeout=30) as client:

@@ -1,4 +1,4 @@
-"""A reload of users while clients come by WebSocket, whose block has a login of its own (CFG-WS-005, CFG-RLD-002)."""
+"""Reloading users while clients connect over a WebSocket block with its own login (CFG-WS-005, CFG-RLD-002)."""
 
 from __future__ import annotations
 
@@ -31,8 +31,8 @@ def gets_in(port: int, user: str, password: str) -> bool:
         return is_let_in(connection, **{"user": user, "pass": password})
 
 
-def test_users_by_websocket_are_those_of_the_latest_configuration(kind: Kind) -> None:
-    """Where the block only names a ``no_auth_user``, a removed user and an old password get in no more."""
+def test_reloaded_users_apply_to_websocket_logins(kind: Kind) -> None:
+    """If the block has only a ``no_auth_user``, a removed user and an old password are rejected after a reload."""
     (port,) = free_ports(1)
     login = "no_auth_user: guest"
     with kind(config=configuration(port, login, guest="g", ann="old", bob="b"), jetstream=False) as server:
@@ -45,8 +45,8 @@ def test_users_by_websocket_are_those_of_the_latest_configuration(kind: Kind) ->
         assert [gets_in(port, *each) for each in tried] == [False, False, True, True]
 
 
-def test_the_login_of_the_block_outlives_a_reload_and_its_clients_do_not(kind: Kind) -> None:
-    """Their user is none of the server's, which have changed."""
+def test_user_reload_closes_websocket_clients_but_keeps_their_login(kind: Kind) -> None:
+    """The clients are closed because their user is not among the server's users, which have changed."""
     (port,) = free_ports(1)
     login = "authorization {username: ws, password: wp}"
     block = configuration(port, login).splitlines()[0]
