@@ -1,4 +1,4 @@
-"""Request bodies that nats-server refuses, or surprisingly does not: for the readers of every endpoint."""
+"""Request bodies for the decoder of every endpoint, which nats-server rejects or surprisingly accepts."""
 
 from __future__ import annotations
 

@@ -20,7 +20,7 @@ _SETTINGS: Final = "_hypothesis_internal_use_settings"
 
 @pytest.fixture(scope="package", autouse=True)
 def _same_release() -> Iterator[None]:
-    """Let ``InProcessServer`` name the release that it is compared with."""
+    """Make ``InProcessServer`` announce the release that it is compared with."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr("refjs.server.server.DEFAULT", followed())
         yield

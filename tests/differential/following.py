@@ -1,4 +1,4 @@
-"""refjs as a process that follows the nats-server that is here: an older release where Go is not installed."""
+"""A refjs process that emulates the installed nats-server, which is an older release if Go is not installed."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ def environment() -> dict[str, str]:
 
 @final
 class FollowingServer(ServerProcess):
-    """``refjs serve`` for comparisons with the nats-server that is here: it names the same release."""
+    """``refjs serve`` for comparisons with the installed nats-server, whose release it announces."""
 
     def program(self) -> list[str]:
-        """Return the command that everybody uses, unless the release is an older one."""
+        """Return the ordinary serve command, unless the release is an older one."""
         release = followed().release
         serve = ["refjs", "serve"] if release == DEFAULT.release else ["tests.differential.serve_release", release]
         return [sys.executable, "-m", *serve]

@@ -1,4 +1,4 @@
-"""Complaints about JSON as every release of Go words them: which one built a nats-server is no matter of ours."""
+"""Normalizes JSON error messages, whose wording depends on the Go release that built nats-server."""
 
 from __future__ import annotations
 
@@ -10,5 +10,5 @@ _FIELD: Final = re.compile(r"(?<=Go struct field )\S+\.(?=\S+ of type)")
 
 
 def in_common_words(text: str) -> str:
-    """Return a complaint with a strange byte as a letter, and without the structs that a field is in."""
+    """Return the error with an escaped byte as a character, and without the names of a field's enclosing structs."""
     return _FIELD.sub("", _BYTE.sub(lambda found: chr(int(found[1], 16)), text))

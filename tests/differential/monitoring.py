@@ -1,4 +1,4 @@
-"""One history on a server with monitoring, and its pages as they can be compared between servers."""
+"""Runs a fixed workload on a server with monitoring, and makes its pages comparable between servers."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ Json: TypeAlias = "dict[str, Json] | list[Json] | str | int | float | bool | Non
 
 CONNECT: Final = b'CONNECT {"verbose":false,"lang":"raw","version":"1","protocol":1,"headers":true,"name":"%b"}\r\n'
 
-# What a machine, a build or a moment decides.
+# These fields depend on the machine, the build or the time.
 _TOLD_BY_CHANCE: Final = frozenset(
     (
         *("server_id", "go", "port", "mem", "cpu", "cores", "gomaxprocs", "store_dir", "config_digest"),
@@ -27,14 +27,14 @@ _TOLD_BY_CHANCE: Final = frozenset(
     )
 )
 _OF_A_BUILD: Final = "git_commit"
-"""What a server that Go built from the module proxy does not tell."""
+"""The field that is missing if Go built the server from the module proxy."""
 _INBOX: Final = re.compile(r"_INBOX\.\d{6}")
 _SERVER_ID: Final = re.compile(r"N[A-Z2-7]{55}")
 _TIME: Final = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z")
 
 
 class Page(NamedTuple):
-    """An HTTP answer."""
+    """An HTTP response."""
 
     status: int
     kind: str
@@ -65,7 +65,7 @@ class Client:
         self._await(b"PONG\r\n")
 
     def put(self, subject: str, body: str) -> None:
-        """Publish, and ask for no answer: how long one is depends on the time."""
+        """Publish without a reply subject, because the length of a reply depends on the time."""
         self.say(f"PUB {subject} {len(body)}\r\n{body}\r\n".encode())
 
     def _await(self, mark: bytes) -> None:
@@ -82,7 +82,7 @@ class Client:
 
 
 def play(server: ServerProcess) -> list[Client]:
-    """Let clients connect, subscribe, publish, keep a stream, fail and leave; return those that stay."""
+    """Run clients that connect, subscribe, publish, use a stream, fail and leave. Return those that stay."""
     first = Client(server, b"first")
     first.say(b"SUB foo.* 1\r\nSUB bar q 2\r\nUNSUB 2 5\r\nSUB baz.> 3\r\n")
     first.say(b"PUB foo.1 5\r\nhello\r\nPUB foo.2 2\r\nhi\r\nPUB nobody 1\r\nx\r\n")
@@ -107,7 +107,7 @@ def play(server: ServerProcess) -> list[Client]:
 
 
 def wait_for(server: ServerProcess, path: str, member: str, count: int) -> None:
-    """Wait until a page tells a count."""
+    """Wait until a field of a page reaches ``count``."""
     for _ in range(5000):
         if json.loads(fetch(server, path).body)[member] >= count:
             return
@@ -116,14 +116,14 @@ def wait_for(server: ServerProcess, path: str, member: str, count: int) -> None:
 
 
 def comparable(value: Json, key: str = "") -> Json:
-    """Return ``value`` with what is told by chance replaced by its kind."""
+    """Return ``value`` with each variable field replaced by its type."""
     if isinstance(value, dict):
         return {name: comparable(member, name) for name, member in value.items() if name != _OF_A_BUILD}
     if isinstance(value, list):
         items = [comparable(item, key) for item in value]
         return (
             sorted(items, key=str) if key.startswith(("subscriptions_list", "account_statz")) else items
-        )  # in no order there
+        )  # These lists are unordered.
     if key in _TOLD_BY_CHANCE:
         return type(value).__name__.replace("float", "int")
     if isinstance(value, str) and _TIME.fullmatch(value):

@@ -1,4 +1,4 @@
-"""``refjs serve`` as it follows the release that the first argument names; the others are its own."""
+"""``refjs serve`` with the profile of the release in the first argument. The other arguments go to the server."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ import sys
 from refjs.types import profile
 
 if __name__ == "__main__":
-    vars(profile)["DEFAULT"] = profile.profile(sys.argv[1])  # before the modules of the server read it
+    vars(profile)["DEFAULT"] = profile.profile(sys.argv[1])  # This must precede the server's imports.
     from refjs.cli.main import main
 
     sys.exit(main(["serve", *sys.argv[2:]]))

@@ -1,4 +1,4 @@
-"""A raw client that asks the system account, and collects what is published there."""
+"""A raw client that sends system requests and collects the messages published in the system account."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ _ANSWER_SECONDS: Final = 0.1
 """How long to wait for an answer that should not come."""
 
 _MESSAGE_SECONDS: Final = 40.0
-"""How long to wait for one that should: nats-server tells some of its figures every half minute."""
+"""How long to wait for an expected message. nats-server publishes some statistics only every 30 seconds."""
 
 
 class SystemClient:
-    """Connected to ``port`` of this machine as ``user``; subscribes to inboxes."""
+    """A client that connects to the local ``port`` as ``user``, and subscribes to its inboxes."""
 
     def __init__(self, port: int, user: str, password: str = "pw", name: str = "") -> None:
         self._socket = socket.create_connection(("127.0.0.1", port))
@@ -52,7 +52,7 @@ class SystemClient:
         self.flush()
 
     def ask(self, subject: str, body: str = "") -> Json:
-        """Return the answer to a request: JSON, ``no responders``, or None where there is none."""
+        """Return the response to a request: JSON, ``no responders``, or None if nothing arrives."""
         self._asked += 1
         inbox = f"{self._inbox}.{self._asked}"
         self._send(f"PUB {subject} {inbox} {len(body)}\r\n{body}\r\n")
@@ -83,7 +83,7 @@ class SystemClient:
             assert self._read(_MESSAGE_SECONDS), "the server does not answer"
 
     def is_closed(self) -> bool:
-        """Tell whether the server ends the connection soon."""
+        """Return whether the server closes the connection within a short time."""
         self._socket.settimeout(5.0)
         while True:
             try:
@@ -99,7 +99,7 @@ class SystemClient:
         self._socket.close()
 
     def _read(self, seconds: float) -> bool:
-        """Take what arrives next; False where nothing does in time."""
+        """Read the next data. Return False if nothing arrives in time."""
         self._socket.settimeout(seconds)
         try:
             data = self._socket.recv(1 << 16)

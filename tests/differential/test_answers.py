@@ -1,4 +1,4 @@
-"""From the same facts refjs writes the same bytes that the real server wrote."""
+"""Given the same state, refjs encodes an API response with the same bytes as nats-server."""
 
 from __future__ import annotations
 
@@ -80,7 +80,7 @@ CONSUMERS: list[dict[str, Json]] = [
 
 @pytest.fixture(scope="module")
 def server() -> Iterator[Requester]:
-    """A connection to a real server with a stream, some messages and consumers."""
+    """A connection to a nats-server that has a stream, some messages and consumers."""
     with RealServer(jetstream=True) as process, Requester((process.host, process.port)) as requester:
         requester.ask("STREAM.CREATE.A", STREAM)
         for subject, headers, payload in (
@@ -98,7 +98,7 @@ def server() -> Iterator[Requester]:
 
 
 def member(value: Json, name: str) -> dict[str, Json]:
-    """Return a member that is an object."""
+    """Return a field that is an object."""
     assert isinstance(value, dict)
     inner = value[name]
     assert isinstance(inner, dict)
@@ -106,7 +106,7 @@ def member(value: Json, name: str) -> dict[str, Json]:
 
 
 def number(value: Json, name: str) -> int:
-    """Return a member that is a number, 0 where it is missing."""
+    """Return a field that is a number, or 0 if it is missing."""
     assert isinstance(value, dict)
     found = value.get(name, 0)
     assert isinstance(found, int)
@@ -114,7 +114,7 @@ def number(value: Json, name: str) -> int:
 
 
 def text(value: Json, name: str) -> str:
-    """Return a member that is a text."""
+    """Return a field that is a string."""
     assert isinstance(value, dict)
     found = value[name]
     assert isinstance(found, str)
@@ -122,13 +122,13 @@ def text(value: Json, name: str) -> str:
 
 
 def stored_metadata(config: dict[str, Json]) -> dict[str, str]:
-    """Return the metadata of an answer without what the server adds to it."""
+    """Return the metadata in a response without the entries that the server adds."""
     shown = member(config, "metadata")
     return {key: str(value) for key, value in shown.items() if key not in ("_nats.ver", "_nats.level")}
 
 
 def stream_info(answer: Json) -> StreamInfo:
-    """Return the facts that an answer states about a stream."""
+    """Return the stream info in a response."""
     assert isinstance(answer, dict)
     config = member(answer, "config")
     request = decode_stream_config(json.dumps(config).encode(), followed())
@@ -165,7 +165,7 @@ def sequences(value: dict[str, Json]) -> SequenceInfo:
 
 
 def consumer_info(answer: Json) -> ConsumerInfo:
-    """Return the facts that an answer states about a consumer."""
+    """Return the consumer info in a response."""
     assert isinstance(answer, dict)
     config = member(answer, "config")
     body = json.dumps({"stream_name": "A", "config": config}).encode()
@@ -188,7 +188,7 @@ def consumer_info(answer: Json) -> ConsumerInfo:
 
 
 @pytest.mark.req("STR-API-023", "STR-CFG-040", "STR-CRT-002", "STR-UPD-010", "STR-CFG-037")
-def test_create_and_update(server: Requester) -> None:
+def test_stream_create_and_update_responses_are_byte_identical(server: Requester) -> None:
     """CREATE and UPDATE are answered with the same bytes."""
     body = json.dumps(STREAM).encode()
     created = server.request("$JS.API.STREAM.CREATE.A", body)
@@ -199,7 +199,7 @@ def test_create_and_update(server: Requester) -> None:
 
 @pytest.mark.req("STR-INF-001", "STR-INF-002", "STR-INF-003", "STR-INF-004")
 @pytest.mark.parametrize("asked", [b"", b'{"deleted_details":true}', b'{"subjects_filter":">"}'])
-def test_stream_info(server: Requester, asked: bytes) -> None:
+def test_stream_info_response_is_byte_identical(server: Requester, asked: bytes) -> None:
     """INFO is answered with the same bytes, with details and without."""
     shown = server.request("$JS.API.STREAM.INFO.A", asked)
     answer = json.loads(shown)
@@ -209,7 +209,7 @@ def test_stream_info(server: Requester, asked: bytes) -> None:
 
 
 @pytest.mark.req("STR-INF-010", "STR-INF-011", "CON-API-014", "CON-API-015")
-def test_pages(server: Requester) -> None:
+def test_names_and_list_responses_are_byte_identical(server: Requester) -> None:
     """NAMES and LIST of streams and consumers are answered with the same bytes, empty pages too."""
     names = server.request("$JS.API.STREAM.NAMES")
     assert answers.stream_names(Page(1, 0, 1024), ["A"]) == names
@@ -226,7 +226,7 @@ def test_pages(server: Requester) -> None:
 
 @pytest.mark.req("CON-API-011", "CON-POS-008")
 @pytest.mark.parametrize("name", ["C", "P", "T"])
-def test_consumers(server: Requester, name: str) -> None:
+def test_consumer_info_response_is_byte_identical(server: Requester, name: str) -> None:
     """INFO of a consumer is answered with the same bytes."""
     shown = server.request(f"$JS.API.CONSUMER.INFO.A.{name}")
     assert answers.consumer("consumer_info_response", consumer_info(json.loads(shown)), followed()) == shown
@@ -235,8 +235,8 @@ def test_consumers(server: Requester, name: str) -> None:
 @pytest.mark.req("STR-MGET-001", "STR-DIR-005")
 @pytest.mark.parametrize("seq", [5, 6, 8])
 @pytest.mark.parametrize("no_headers", [False, True])
-def test_messages(server: Requester, seq: int, *, no_headers: bool) -> None:
-    """MSG.GET is answered with the same bytes, whatever of the message is empty."""
+def test_message_get_response_is_byte_identical(server: Requester, seq: int, *, no_headers: bool) -> None:
+    """MSG.GET is answered with the same bytes, whichever parts of the message are empty."""
     shown = server.request("$JS.API.STREAM.MSG.GET.A", json.dumps({"seq": seq, "no_hdr": no_headers}).encode())
     message = json.loads(shown)["message"]
     block, payload = b64decode(message.get("hdrs", "")), b64decode(message.get("data", ""))
@@ -245,7 +245,7 @@ def test_messages(server: Requester, seq: int, *, no_headers: bool) -> None:
 
 
 @pytest.mark.req("STR-API-020")
-def test_account_info(server: Requester) -> None:
+def test_account_info_response_is_byte_identical(server: Requester) -> None:
     """INFO of the account is answered with the same bytes."""
     shown = server.request("$JS.API.INFO")
     answer = json.loads(shown)
@@ -276,14 +276,16 @@ def test_account_info(server: Requester) -> None:
         ("CONSUMER.DELETE.A.X", "consumer_delete_response", b"", CONSUMER_NOT_FOUND),
     ],
 )
-def test_refusals(server: Requester, endpoint: str, kind: str, body: bytes, error: ApiError) -> None:
-    """A refusal has the same bytes, with the members that its endpoint always shows."""
+def test_error_responses_are_byte_identical(
+    server: Requester, endpoint: str, kind: str, body: bytes, error: ApiError
+) -> None:
+    """An error response has the same bytes, including the fields that its endpoint always has."""
     assert answers.refusal(kind, error) == server.request(f"$JS.API.{endpoint}", body)
 
 
 @pytest.mark.req("STR-PUB-002", "ERR-GEN-002")
-def test_publish_answers(server: Requester) -> None:
-    """A publish ack and its refusal have the same bytes."""
+def test_pub_acks_are_byte_identical(server: Requester) -> None:
+    """A publish ack and a publish error have the same bytes."""
     prefix = answers.pub_ack_prefix("A", "")
     first = server.request("b.q", b"", b"NATS/1.0\r\nNats-Msg-Id: 1\r\n\r\n")
     seq = json.loads(first)["seq"]

@@ -1,4 +1,4 @@
-"""Bodies that are broken in every way: refjs refuses what the real server refuses, in the same words."""
+"""refjs rejects the same malformed request bodies as nats-server, with the same messages."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ OF_THE_BODY: Final = (INVALID_JSON.code, BAD_REQUEST.code)
 
 @pytest.fixture(scope="module")
 def server() -> Iterator[Requester]:
-    """A connection to a real server: that of PyPI, since Go 1.27, which built it, words complaints as refjs does."""
+    """A connection to the nats-server from PyPI, which was built with Go 1.27 and so words errors as refjs does."""
     with (
         RealServer(jetstream=True, binary=distributed_nats_server()) as process,
         Requester((process.host, process.port)) as requester,
@@ -61,7 +61,7 @@ def server() -> Iterator[Requester]:
 
 
 def refusal(outcome: object) -> tuple[int, int, str] | None:
-    """Return our error, where it is about the body itself."""
+    """Return the error of refjs if it concerns the body itself."""
     if isinstance(outcome, ApiError) and outcome.code in OF_THE_BODY:
         return outcome.status, outcome.code, outcome.text
     return None
@@ -72,8 +72,8 @@ def refusal(outcome: object) -> tuple[int, int, str] | None:
     "STR-API-027", "STR-API-028", "STR-CRT-009", "STR-PRG-001", "STR-MGET-002", "STR-MDEL-003",
 )  # fmt: skip
 @pytest.mark.parametrize(("endpoint", "decoder"), ENDPOINTS)
-def test_each_endpoint_reads_bodies_alike(server: Requester, endpoint: str, decoder: Decoder) -> None:
-    """Whatever the body, refjs and the real server find the same fault in it, or both find none."""
+def test_each_endpoint_rejects_the_same_malformed_bodies(server: Requester, endpoint: str, decoder: Decoder) -> None:
+    """For every body, refjs and nats-server report the same error or both report none."""
     different = []
     for body in SYNTAX + FIELDS:
         theirs = error_of(server.ask(endpoint, body))
@@ -86,8 +86,8 @@ def test_each_endpoint_reads_bodies_alike(server: Requester, endpoint: str, deco
 
 
 @pytest.mark.req("STR-API-029")
-def test_times_are_read_alike(server: Requester) -> None:
-    """A text is a time for refjs exactly where it is one for the real server, and is refused in the same words."""
+def test_timestamps_are_parsed_like_nats_server(server: Requester) -> None:
+    """refjs accepts exactly the timestamps that nats-server accepts, and rejects others with the same message."""
     different = []
     for text in TIMES:
         config = {"name": "C", "deliver_policy": "by_start_time", "opt_start_time": text}
@@ -101,8 +101,8 @@ def test_times_are_read_alike(server: Requester) -> None:
 
 
 @pytest.mark.req("STR-API-009", "CON-API-012")
-def test_empty_requests_are_the_same(server: Requester) -> None:
-    """A body is an empty request for refjs exactly where it is one for the real server."""
+def test_same_bodies_count_as_an_empty_request(server: Requester) -> None:
+    """refjs treats a body as an empty request exactly if nats-server does."""
     for body in [b"", b"{}", b" {} ", b" {  } ", b'{"a":1}', b"[]", b"null", b" ", b"{}x", b"x", b"{"]:
         error = error_of(server.ask("STREAM.DELETE.NONE", body))
         assert error is not None
@@ -110,8 +110,8 @@ def test_empty_requests_are_the_same(server: Requester) -> None:
 
 
 @pytest.mark.req("CON-PUL-002", "CON-PUL-010", "CON-PUL-014", "CON-PRI-001")
-def test_pull_requests_are_refused_alike(server: Requester) -> None:
-    """What a pull request says wrongly is answered with the same status line."""
+def test_invalid_pull_requests_get_the_same_status(server: Requester) -> None:
+    """An invalid pull request is answered with the same status line."""
     server.ask("STREAM.CREATE.P", {"name": "P"})
     server.ask("CONSUMER.CREATE.P.C", {"stream_name": "P", "config": {"name": "C"}})
     for body in PULLS:
@@ -122,8 +122,8 @@ def test_pull_requests_are_refused_alike(server: Requester) -> None:
 
 
 @pytest.mark.req("CON-PRI-001")
-def test_pull_requests_of_priority_groups_are_refused_alike(server: Requester) -> None:
-    """Of several faults both servers name the same, whatever the policy."""
+def test_invalid_priority_group_pulls_get_the_same_status(server: Requester) -> None:
+    """If a request has several errors, both servers report the same one under every policy."""
     server.ask("STREAM.CREATE.P", {"name": "P"})
     groups = ["g", "h"]
     for policy in PriorityPolicy:
@@ -145,8 +145,8 @@ def test_pull_requests_of_priority_groups_are_refused_alike(server: Requester) -
 
 
 @pytest.mark.req("STR-DIR-003", "STR-DIR-004")
-def test_direct_gets_are_refused_alike(server: Requester) -> None:
-    """A direct get is refused with the status that the real server gives, or not at all."""
+def test_invalid_direct_gets_get_the_same_status(server: Requester) -> None:
+    """refjs rejects a direct get with the same status as nats-server, or both accept it."""
     server.ask("STREAM.CREATE.D", {"name": "D", "allow_direct": True})
     for body in SYNTAX + FIELDS:
         theirs = server.request("$JS.API.DIRECT.GET.D", body).split(b"\r\n")[0].decode()

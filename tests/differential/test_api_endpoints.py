@@ -1,4 +1,4 @@
-"""One conversation with every endpoint: refjs answers the real server's bytes, and counts what it counts."""
+"""One conversation with every endpoint: refjs returns the same bytes and the same counts as nats-server."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ STEPS: Final[list[Step]] = [
 
 
 def conversation(server: Deployment, steps: list[Step]) -> list[str]:
-    """Return the answers of a server to all the steps, without what is its own."""
+    """Return a server's responses to all steps, with server-specific values masked."""
     with Requester((server.host, server.port)) as requester:
         return [impersonal(requester.request(subject(endpoint), body)) for endpoint, body in steps]
 
@@ -126,7 +126,7 @@ def subject(endpoint: str) -> str:
 
 
 def impersonal(answer: bytes) -> str:
-    """Hide times, but not the zero time, and the server's name."""
+    """Mask the server's name and all times except the zero time."""
     text = answer.decode()
     text = re.sub(r'"(?!0001)\d{4}-\d\d-\d\dT[0-9:.]+Z"', '"TIME"', text)
     return re.sub(r'"leader":"[^"]*"', '"leader":"NAME"', text)

@@ -1,6 +1,6 @@
-"""refjs and the released nats-server do the same in generated cases.
+"""refjs and nats-server behave the same in the generated cases.
 
-Environment: ``REFJS_CASES`` tells which are played, one in so many (default 41); with 1 it is all of them.
+Environment: with ``REFJS_CASES`` set to N, every Nth case runs (default 41). With 1, all cases run.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ SAMPLE: Final = int(os.environ.get("REFJS_CASES", "41"))
     "CON-CFG-032", "CON-POS-009", "CON-PUL-002", "CON-POS-011", "CON-PRG-002", "STR-RET-005", "CON-PSH-002"
 )
 @pytest.mark.parametrize("families", [consumers.FAMILIES, streams.FAMILIES], ids=["consumers", "streams"])
-def test_cases_show_no_difference(families: Sequence[Family], nats_server_binary: Path) -> None:
+def test_generated_cases_match_nats_server(families: Sequence[Family], nats_server_binary: Path) -> None:
     """Whatever clients do with consumers and streams, both servers answer, deliver and count the same."""
     found = [case for family in families for case in family() if not has_restarts(case.trace)][::SAMPLE]
     with RealServer(binary=nats_server_binary) as server:

@@ -1,4 +1,4 @@
-"""What a server tells of its configuration when it starts is what the released one tells (CFG-CLI-010)."""
+"""At startup, refjs logs the same lines about its configuration as nats-server (CFG-CLI-010)."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def told(server: ServerProcess) -> list[str]:
 @pytest.mark.req("CFG-CLI-010", "CFG-TOP-002", "CFG-TOP-012", "CFG-JS-002")
 @pytest.mark.parametrize("config", CONFIGS)
 @pytest.mark.long
-def test_greetings(config: str) -> None:
+def test_startup_log_matches_nats_server(config: str) -> None:
     """The log names the same file and digest, sizes, flags and warnings, in the same order."""
     text = f"server_name: named\n{config}\n"
     with FollowingServer(config=text, jetstream=False) as ours, RealServer(config=text, jetstream=False) as real:

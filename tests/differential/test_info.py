@@ -1,4 +1,4 @@
-"""INFO, as clients get it when they come and when they are known: the real server says the same of the same things."""
+"""The first INFO and the INFO after CONNECT have the same fields and values as in nats-server."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ from tests.differential.following import FollowingServer
 KEY: Final = Key(Role.USER, bytes(32)).public
 
 BUILD: Final = "git_commit"
-"""What only the real server tells: refjs is not built from that commit."""
+"""The field that only nats-server sends, because refjs is not built from its commit."""
 
 OWN: Final = ("server_id", "server_name", "go", "port", "client_id", "xkey", "nonce", "connect_urls")
-"""What differs from one server to another, and from one connection to the next."""
+"""The fields that differ between servers and between connections."""
 
 CONFIGS: Final = {
     "nothing": "port: -1",
@@ -39,7 +39,7 @@ Shape = list[list[tuple[str, object]]]
 
 
 def infos(address: tuple[str, int]) -> Shape:
-    """Return the members of both INFOs in their order, with the values that should be the same."""
+    """Return the fields of both INFOs in order, with the values that should be equal."""
     found = []
     with socket.create_connection(address) as connection, connection.makefile("rb") as lines:
         connection.sendall(b'CONNECT {"verbose":false,"protocol":1,"user":"a","pass":"p"}\r\nPING\r\n')
@@ -57,7 +57,7 @@ def infos(address: tuple[str, int]) -> Shape:
 @pytest.mark.req("PRO-INF-001", "PRO-INF-002", "PRO-INF-003", "PRO-INF-004", "PRO-INF-005", "PRO-INF-006")
 @pytest.mark.parametrize("config", [pytest.param(config, id=name) for name, config in CONFIGS.items()])
 @pytest.mark.long
-def test_info_has_the_same_members(config: str) -> None:
-    """Under each configuration INFO has the same members in the same order, and what can be equal is."""
+def test_info_has_the_same_fields_as_nats_server(config: str) -> None:
+    """Under each configuration, INFO has the same fields in the same order, and equal comparable values."""
     with RealServer(config=config, jetstream=False) as real, FollowingServer(config=config, jetstream=False) as ours:
         assert infos((ours.host, ours.port)) == infos((real.host, real.port))

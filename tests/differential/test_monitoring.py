@@ -1,4 +1,4 @@
-"""After the same history, both servers show the same pages: the same members in the same order, and the same values."""
+"""After the same workload, both servers show monitoring pages with the same fields, order and values."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ class Pair(NamedTuple):
 
 @pytest.fixture(scope="module")
 def pair() -> Iterator[Pair]:
-    """Both servers with the same history behind them."""
+    """Both servers after the same workload."""
     with RealServer("-m", "-1", "-n", "S") as real, FollowingServer("-m", "-1", "-n", "S") as ours:
         clients = [*play(real), *play(ours)]
         yield Pair(real, ours)
@@ -37,7 +37,7 @@ def pair() -> Iterator[Pair]:
 
 
 COUNTED_ANEW = ["/connz?user=nobody", "/connz?cid=99"]
-"""Pages whose `total` heeds every option since 2.15.3."""
+"""Pages whose `total` respects every option since 2.15.3."""
 
 PAGES = [
     "/varz",
@@ -106,12 +106,12 @@ PAGES = [
 @pytest.mark.parametrize(
     "path", [*PAGES, *[pytest.param(path, marks=pytest.mark.peer("2.15.3")) for path in COUNTED_ANEW]]
 )
-def test_pages(pair: Pair, path: str) -> None:
-    """A page has the same status, members, order and values, where the history decides them."""
+def test_monitoring_page_matches_nats_server(pair: Pair, path: str) -> None:
+    """A page has the same status, fields and order, and the same values wherever the workload determines them."""
     real, ours = fetch(pair.real, path), fetch(pair.ours, path)
     assert (ours.status, ours.kind) == (real.status, real.kind)
     shown, expected = json.loads(ours.body), json.loads(real.body)
-    if path.startswith("/varz"):  # nats-server serves more of its own requests by subscriptions than refjs does
+    if path.startswith("/varz"):  # nats-server has more internal subscriptions than refjs.
         assert expected.pop("subscriptions") > shown.pop("subscriptions") > 0
         assert expected.pop("http_req_stats").keys() == shown.pop("http_req_stats").keys()
     assert comparable(shown) == comparable(expected)
@@ -146,13 +146,13 @@ REFUSALS = [
 
 @pytest.mark.req("EVT-MON-001", "EVT-MON-007", "EVT-MON-009", "EVT-MON-011")
 @pytest.mark.parametrize("path", REFUSALS)
-def test_refusals(pair: Pair, path: str) -> None:
-    """A bad option, and a page with nothing to show, is answered with the same bytes."""
+def test_error_responses_match_nats_server(pair: Pair, path: str) -> None:
+    """An invalid option, and a page with nothing to show, get the same bytes from both servers."""
     assert fetch(pair.ours, path) == fetch(pair.real, path)
 
 
 @pytest.mark.req("EVT-MON-002")
-def test_request_counts(pair: Pair) -> None:
+def test_http_request_counts_match_nats_server(pair: Pair) -> None:
     """After the same requests, good and bad, the same pages are counted."""
     before = [json.loads(fetch(server, "/varz").body)["http_req_stats"] for server in pair]
     for path in [*PAGES, *REFUSALS, "/", "/stacksz", "/debug/vars"]:
@@ -164,15 +164,15 @@ def test_request_counts(pair: Pair) -> None:
 
 
 @pytest.mark.req("EVT-MON-001")
-def test_layout(pair: Pair) -> None:
-    """A page is laid out over the same lines."""
+def test_json_indentation_matches_nats_server(pair: Pair) -> None:
+    """A page has the same line breaks and indentation."""
     real, ours = (fetch(server, "/connz?cid=99").body.splitlines() for server in pair)
     assert [line.split(":")[0] for line in ours] == [line.split(":")[0] for line in real]
 
 
 @pytest.mark.req("EVT-MON-004")
-def test_subscriptions(pair: Pair) -> None:
-    """The clients' subscriptions are listed with the same details; a test lists those that a message would reach."""
+def test_subsz_lists_the_same_client_subscriptions(pair: Pair) -> None:
+    """Client subscriptions are listed with the same details. ``test`` selects those that a message would reach."""
     for path in ("/subsz?subs=1&acc=$G", "/subsz?subs=1&test=foo.2"):
         listed = [json.loads(fetch(server, path).body)["subscriptions_list"] for server in pair]
         of_clients = [
@@ -183,8 +183,8 @@ def test_subscriptions(pair: Pair) -> None:
 
 
 @pytest.mark.req("EVT-MON-008")
-def test_account(pair: Pair) -> None:
-    """The detail of an account has the same members."""
+def test_accountz_detail_has_the_same_fields(pair: Pair) -> None:
+    """The details of an account have the same fields."""
     real, ours = (json.loads(fetch(server, "/accountz?acc=$G").body)["account_detail"] for server in pair)
     assert list(ours) == [name for name in real if name != "imports"]
     assert (ours["client_connections"], ours["jetstream_enabled"], ours["complete"]) == (2, True, True)
@@ -215,17 +215,17 @@ REQUESTS = [
 
 @pytest.mark.req("EVT-MON-015")
 @pytest.mark.parametrize("request_bytes", REQUESTS, ids=lambda data: repr(data[:60]))
-def test_http(pair: Pair, request_bytes: bytes) -> None:
-    """What exporters, proxies and probes may send is answered alike, byte for byte but for the date."""
+def test_raw_http_requests_get_the_same_bytes(pair: Pair, request_bytes: bytes) -> None:
+    """Requests that exporters, proxies and probes may send get identical responses, apart from the date."""
     real, ours = (_exchange(server, request_bytes) for server in pair)
     assert ours == real
 
 
 def _exchange(server: ServerProcess, data: bytes) -> bytes:
-    """Return the answers to ``data`` and to a last request, without dates."""
+    """Return the responses to ``data`` and to a final request, without dates."""
     with socket.create_connection(("127.0.0.1", urlsplit(server.monitor_url).port), timeout=60) as connection:
         connection.sendall(data)
-        with suppress(OSError):  # it may have been closed by now
+        with suppress(OSError):  # The server may have closed the connection already.
             connection.sendall(b"GET /nope HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n")
         answer = b""
         with suppress(ConnectionResetError):

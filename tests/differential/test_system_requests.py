@@ -43,7 +43,7 @@ OPTIONS: Final = ServerOptions(host="127.0.0.1", port=RANDOM_PORT, name="S", jet
 
 
 class Side(NamedTuple):
-    """One server: somebody in its system account, and somebody in account A."""
+    """One server, with a client in its system account and a client in account A."""
 
     port: int
     system: SystemClient
@@ -52,7 +52,7 @@ class Side(NamedTuple):
 
 
 def side(port: int) -> Side:
-    """Connect to a server, and let the user do something."""
+    """Connect to a server, and generate some traffic as the user."""
     system, user = SystemClient(port, "sys", name="watcher"), SystemClient(port, "a", name="user")
     system.subscribe("watched.*")
     user.subscribe("foo.*")
@@ -81,7 +81,7 @@ def pair() -> Iterator[Pair]:
 
 
 def same(real: Json, ours: Json) -> None:
-    """Assert that two answers have the same members, order and values, where the history decides them."""
+    """Assert that two responses have the same fields and order, and the same values where these are deterministic."""
     assert comparable(ours) == comparable(real)
     assert keys(ours) == keys(real)
 
@@ -116,7 +116,7 @@ OF_SERVER: Final = [
 
 
 COUNTED_ANEW: Final = ('{"cid":99}', '{"acc":"A","filter_subject":"bar"}', '{"user":"a","limit":1}')
-"""Options of CONNZ that `total` heeds since 2.15.3."""
+"""CONNZ options that `total` respects since 2.15.3."""
 
 
 @pytest.mark.req("EVT-REQ-001", "EVT-REQ-002", "EVT-SYS-007")
@@ -127,14 +127,14 @@ COUNTED_ANEW: Final = ('{"cid":99}', '{"acc":"A","filter_subject":"bar"}', '{"us
         for kind, body in OF_SERVER
     ],
 )
-def test_servers(pair: Pair, kind: str, body: str) -> None:
-    """A request to all servers is answered alike, with options, filters and faults in its body."""
+def test_server_ping_requests_match_nats_server(pair: Pair, kind: str, body: str) -> None:
+    """A request to all servers gets the same response, whatever options, filters or errors its body has."""
     real, ours = (each.system.ask(f"$SYS.REQ.SERVER.PING{kind}", body) for each in pair)
     for answer in (real, ours):
         if isinstance(answer, dict) and kind in ("", ".STATSZ", ".VARZ"):
             page = answer.get("statsz", answer.get("data"))
             assert isinstance(page, dict) or "error" in answer
-            if isinstance(page, dict):  # what the servers serve by subscriptions, and what was answered so far
+            if isinstance(page, dict):  # Ignore internal subscriptions and the traffic so far.
                 for name in ("subscriptions", "sent", "sent_to_clients", "received", "received_from_clients"):
                     page.pop(name, None)
                 for name in [name for name in page if name.startswith(("in_", "out_", "http_", "config_"))]:
@@ -146,7 +146,7 @@ def test_servers(pair: Pair, kind: str, body: str) -> None:
 
 
 def _without_traffic(answer: Json) -> None:
-    """Forget what the requests of this test made of the figures of connections."""
+    """Remove the connection statistics that this test's own requests affect."""
     if isinstance(answer, dict) and isinstance(answer.get("data"), dict):
         page = answer["data"]
         assert isinstance(page, dict)
@@ -161,8 +161,8 @@ def _without_traffic(answer: Json) -> None:
 
 @pytest.mark.req("EVT-REQ-001")
 @pytest.mark.parametrize("kind", ["IDZ", "STATSZ", "ROUTEZ", "HEALTHZ", "NOPE", "PING"])
-def test_one_server(pair: Pair, kind: str) -> None:
-    """A request to one server is answered by it, and one to another server by nobody."""
+def test_request_by_server_id_is_answered_only_by_that_server(pair: Pair, kind: str) -> None:
+    """A server answers a request with its own ID. A request with an unknown ID has no responders."""
     real, ours = (each.system.ask(f"$SYS.REQ.SERVER.{each.server_id}.{kind}") for each in pair)
     assert (isinstance(ours, str), keys(ours)) == (isinstance(real, str), keys(real))
     assert [each.system.ask(f"$SYS.REQ.SERVER.XX.{kind}") for each in pair] == ["no responders"] * 2
@@ -184,8 +184,8 @@ ABOUT_ACCOUNTS: Final = [
 
 @pytest.mark.req("EVT-REQ-003", "EVT-SYS-004")
 @pytest.mark.parametrize(("account", "kind", "body"), ABOUT_ACCOUNTS)
-def test_accounts(pair: Pair, account: str, kind: str, body: str) -> None:
-    """A request about an account is answered alike; figures of accounts without connections only if asked for."""
+def test_account_requests_match_nats_server(pair: Pair, account: str, kind: str, body: str) -> None:
+    """Account requests get the same responses. Accounts without connections are included only on request."""
     real, ours = (each.system.ask(f"$SYS.REQ.ACCOUNT.{account}.{kind}", body) for each in pair)
     same(real, ours)
 
@@ -195,8 +195,8 @@ def test_accounts(pair: Pair, account: str, kind: str, body: str) -> None:
     "subject",
     ["USER.INFO", "ACCOUNT.PING.CONNZ", "SERVER.PING.CONNZ", "ACCOUNT.PING.STATZ", "SERVER.PING", "ACCOUNT.A.CONNZ"],
 )
-def test_own_account(pair: Pair, subject: str) -> None:
-    """Somebody in an ordinary account learns who they are, and about their account only."""
+def test_ordinary_user_sees_only_its_own_account(pair: Pair, subject: str) -> None:
+    """A user of an ordinary account can get its own user info, and information about its own account only."""
     real, ours = (each.user.ask(f"$SYS.REQ.{subject}") for each in pair)
     for answer in (real, ours):
         _without_traffic(answer)
@@ -208,16 +208,16 @@ def test_own_account(pair: Pair, subject: str) -> None:
 
 
 @pytest.mark.req("EVT-REQ-005")
-def test_user_info_of_the_system(pair: Pair) -> None:
-    """The user of the system account learns who they are as well."""
+def test_user_info_of_a_system_user_matches_nats_server(pair: Pair) -> None:
+    """A user of the system account can also get its own user info."""
     real, ours = (each.system.ask("$SYS.REQ.USER.INFO") for each in pair)
     same(real, ours)
 
 
 @pytest.mark.req("EVT-REQ-006")
 @pytest.mark.parametrize("body", ["", "watched.x", "watched.x q", "a..b", "nobody"])
-def test_count_of_subscribers(pair: Pair, body: str) -> None:
-    """It is told how many clients receive on a subject."""
+def test_debug_subscribers_count_matches_nats_server(pair: Pair, body: str) -> None:
+    """The response is the number of subscribers to a subject."""
     real, ours = (each.system.ask("$SYS.DEBUG.SUBSCRIBERS", body) for each in pair)
     assert ours == real
 
@@ -225,8 +225,8 @@ def test_count_of_subscribers(pair: Pair, body: str) -> None:
 @pytest.mark.req("EVT-REQ-004")
 @pytest.mark.parametrize("kind", ["KICK", "LDM"])
 @pytest.mark.parametrize("body", ["", "x", "{}", '{"cid":0}', '{"cid":99}', '{"cid":"x"}'])
-def test_no_such_client(pair: Pair, kind: str, body: str) -> None:
-    """A client that is not there cannot be sent away."""
+def test_kick_or_ldm_of_an_unknown_client_gets_the_same_error(pair: Pair, kind: str, body: str) -> None:
+    """KICK and LDM fail in the same way for a client that does not exist."""
     real, ours = (each.system.ask(f"$SYS.REQ.SERVER.{each.server_id}.{kind}", body) for each in pair)
     same(real, ours)
 
@@ -234,8 +234,8 @@ def test_no_such_client(pair: Pair, kind: str, body: str) -> None:
 @pytest.mark.req(
     "EVT-SYS-001", "EVT-SYS-002", "EVT-SYS-003", "EVT-SYS-004", "EVT-GEN-001", "EVT-GEN-006", "EVT-REQ-004"
 )
-def test_coming_and_going(pair: Pair) -> None:
-    """Whoever connects, is refused, leaves, or is kicked, is told of in the same events in the same order."""
+def test_connect_and_disconnect_events_match_nats_server(pair: Pair) -> None:
+    """Clients that connect, are rejected, leave or are kicked cause the same events in the same order."""
     seen: list[list[tuple[str, Json]]] = []
     for port, system, _, server_id in pair:
         watcher = SystemClient(port, "sys", name="events")
@@ -266,8 +266,8 @@ def test_coming_and_going(pair: Pair) -> None:
 
 @pytest.mark.req("EVT-SYS-005")
 @pytest.mark.long
-def test_statsz(pair: Pair) -> None:
-    """Servers tell their figures soon after somebody listens, again and again."""
+def test_statsz_event_has_the_same_fields(pair: Pair) -> None:
+    """A server publishes its statistics periodically, starting soon after a client subscribes."""
     for _, system, _, server_id in pair:
         system.subscribe(f"$SYS.SERVER.{server_id}.STATSZ")
     real, ours = (each.system.await_message(".STATSZ")[0] for each in pair)
@@ -291,8 +291,8 @@ API_REQUESTS: Final = [
 
 
 @pytest.mark.req("EVT-ADV-001", "EVT-GEN-002", "EVT-GEN-006")
-def test_api_audit(pair: Pair) -> None:
-    """Every API request is told of with who asked and what the answer was, but for messages that were found."""
+def test_api_audit_advisories_match_nats_server(pair: Pair) -> None:
+    """Every API request except a successful message get causes an advisory with its client and its response."""
     reported: list[list[dict[str, Json]]] = []
     for port, *_ in pair:
         client = SystemClient(port, "a", name="auditor")
@@ -314,8 +314,8 @@ def test_api_audit(pair: Pair) -> None:
 
 
 @pytest.mark.req("EVT-SYS-006")
-def test_end() -> None:
-    """A server that is stopped says so to its clients before it goes; nats-server 2.15.3 no longer does."""
+def test_shutdown_event_is_published_before_exit() -> None:
+    """A stopping server publishes a shutdown event to its clients. nats-server 2.15.3 no longer does."""
     with InProcessServer(OPTIONS) as server:
         watcher = SystemClient(server.port, "sys")
         watcher.subscribe("$SYS.SERVER.*.SHUTDOWN")
@@ -325,8 +325,8 @@ def test_end() -> None:
 
 
 @pytest.mark.req("EVT-REQ-007")
-def test_account_purge(pair: Pair) -> None:
-    """The system account may have all streams of an account deleted, and nobody else may."""
+def test_only_the_system_account_can_purge_an_account(pair: Pair) -> None:
+    """Only the system account may delete all streams of an account."""
     for port, system, *_ in pair:
         client = SystemClient(port, "a", name="owner")
         client.ask("$JS.API.STREAM.CREATE.P", '{"name":"P","storage":"memory"}')
@@ -348,8 +348,8 @@ def test_account_purge(pair: Pair) -> None:
     "subject",
     ["META.LEADER.STEPDOWN", "SERVER.REMOVE", "SERVER.EVACUATE", "META.RESCUE", "ACCOUNT.STREAM.MOVE.A.S"],
 )
-def test_directives_of_clusters(pair: Pair, subject: str) -> None:
-    """What only a cluster can do, a lone server answers to nobody."""
+def test_standalone_server_ignores_cluster_only_requests(pair: Pair, subject: str) -> None:
+    """A standalone server does not respond to requests that need a cluster."""
     asked = [client.ask(f"$JS.API.{subject}", "{}") for each in pair for client in (each.system, each.user)]
     assert asked == [None] * 4
 
@@ -362,7 +362,7 @@ STRANGERS: Final = (b"", b"PING\r\n", b'CONNECT {"verbose":false}\r\nPING\r\n', 
 
 
 def told_of_strangers(server: ServerProcess) -> list[tuple[str, Json, Json]]:
-    """Let clients without a name come and go; return the events: whose and which, why, and in which account."""
+    """Connect and disconnect anonymous clients. Return the subject, the reason and the account of each event."""
     watcher = SystemClient(server.port, "sys")
     watcher.subscribe("$SYS.ACCOUNT.>")
     watcher.subscribe("$SYS.SERVER.*.CLIENT.AUTH.ERR")
@@ -380,7 +380,7 @@ def told_of_strangers(server: ServerProcess) -> list[tuple[str, Json, Json]]:
         client = event["client"]
         assert isinstance(client, dict)
         reason = event.get("reason")
-        gone = reason in ("Read Error", "Client Closed")  # which of them depends on what was read before
+        gone = reason in ("Read Error", "Client Closed")  # Which one depends on the last read.
         events.append((".".join(subject.split(".")[-2:]), "gone" if gone else reason, client["acc"]))
     watcher.close()
     return events
@@ -388,7 +388,7 @@ def told_of_strangers(server: ServerProcess) -> list[tuple[str, Json, Json]]:
 
 @pytest.mark.req("EVT-SYS-001", "EVT-SYS-002", "EVT-SYS-003", "EVT-SYS-004")
 @pytest.mark.parametrize("config", [OPEN_TO_ALL, CLOSED_TO_SOME])
-def test_strangers(config: str) -> None:
-    """Whoever comes without a name is told of as well, in the global account, and also where nothing was said."""
+def test_events_for_anonymous_clients_match_nats_server(config: str) -> None:
+    """Anonymous clients cause events in the global account, even if they send nothing."""
     with RealServer(config=config, jetstream=False) as real, FollowingServer(config=config, jetstream=False) as ours:
         assert told_of_strangers(ours) == told_of_strangers(real)

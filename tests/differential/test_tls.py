@@ -1,4 +1,4 @@
-"""TLS for clients beside the real server's: the same configuration, the same client, the same outcome and log lines."""
+"""TLS for clients: the same configuration and client give the same outcome and log lines as on nats-server."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ pytestmark = [pytest.mark.peer, pytest.mark.req("PRO-AUT-012", "PRO-CON-013", "C
 
 @final
 class Site:
-    """The files that configurations name."""
+    """The certificate files that the configurations refer to."""
 
     def __init__(self, directory: Path) -> None:
         self.authority = Authority(directory)
@@ -56,7 +56,7 @@ def _site(tmp_path_factory: pytest.TempPathFactory) -> Site:
 
 @final
 class Client:
-    """A client that notes what it sees."""
+    """A client that records what it sees."""
 
     def __init__(self, site: Site, server: ServerProcess) -> None:
         self.site = site
@@ -64,13 +64,13 @@ class Client:
         self._socket: socket.socket = socket.create_connection((server.host, server.port), TIMEOUT_SECONDS)
 
     def info(self) -> None:
-        """Read INFO and note its flags."""
+        """Read INFO and record its flags."""
         text = self._line().removeprefix(b"INFO ")
         said = json.loads(text) if text else {}
         self.seen.append(sorted(key for key in said if key.startswith(("tls_", "auth_"))))
 
     def secure(self, pair: Pair | None = None, highest: ssl.TLSVersion | None = None) -> None:
-        """Shake hands and note the version, or that it failed."""
+        """Perform the handshake, and record the TLS version or the failure."""
         context = ssl.create_default_context(cafile=self.site.authority.ca_file)
         if highest is not None:
             context.maximum_version = highest
@@ -85,7 +85,7 @@ class Client:
         self.seen.append(secured.version())
 
     def say(self, data: bytes = HELLO) -> None:
-        """Send something and note the answer."""
+        """Send data and record the response."""
         try:
             self._socket.sendall(data)
             self.seen.append(self._line())
@@ -95,7 +95,7 @@ class Client:
             self.seen.append(type(error).__name__)
 
     def close(self) -> None:
-        """Close."""
+        """Close the connection."""
         self._socket.close()
 
     def _line(self) -> bytes:
@@ -109,53 +109,53 @@ Script = Callable[[Client], None]
 
 
 def plain(client: Client) -> None:
-    """Go on in plain."""
+    """Continue in plaintext after INFO."""
     client.info()
     client.say()
 
 
 def usual(client: Client) -> None:
-    """INFO, handshake, and then NATS."""
+    """Read INFO, perform the handshake, and then speak NATS."""
     client.info()
     client.secure()
     client.say()
 
 
 def with_certificate(client: Client) -> None:
-    """As usual, with the right certificate."""
+    """Do the same as ``usual``, with a trusted certificate."""
     client.info()
     client.secure(client.site.client)
     client.say()
 
 
 def as_stranger(client: Client) -> None:
-    """As usual, with the certificate of somebody else's authority."""
+    """Do the same as ``usual``, with a certificate from another authority."""
     client.info()
     client.secure(client.site.stranger)
     client.say()
 
 
 def first(client: Client) -> None:
-    """Shake hands before INFO."""
+    """Perform the handshake before INFO."""
     client.secure()
     client.info()
     client.say()
 
 
 def plain_at_once(client: Client) -> None:
-    """Speak before INFO, in plain."""
+    """Send plaintext before INFO."""
     client.say()
 
 
 def old(client: Client) -> None:
-    """Offer no more than TLS 1.2."""
+    """Offer at most TLS 1.2."""
     client.info()
     client.secure(highest=VERSION_1_2)
     client.say()
 
 
 def outcome(server: ServerProcess, site: Site, scripts: tuple[Script, ...]) -> tuple[list[list[object]], list[str]]:
-    """Run the scripts one after the other; return what each saw, and what the log says of it."""
+    """Run the scripts in turn. Return what each one saw, and the related log lines."""
     seen: list[list[object]] = []
     with server:
         for number, script in enumerate(scripts):
@@ -169,7 +169,7 @@ def outcome(server: ServerProcess, site: Site, scripts: tuple[Script, ...]) -> t
                 time.sleep(0.002)
         lines = [_NOISE.sub("", line) for line in server.log.splitlines() if _WANTED.search(line)]
     reported = [_CIPHER.sub("TLS_AES", line) for line in lines if "[TRC]" not in line]
-    return seen, sorted(line.replace("Read Error", "Client Closed") for line in reported)  # as the network has it
+    return seen, sorted(line.replace("Read Error", "Client Closed") for line in reported)  # This depends on timing.
 
 
 @pytest.mark.parametrize(
@@ -195,15 +195,17 @@ def outcome(server: ServerProcess, site: Site, scripts: tuple[Script, ...]) -> t
     ],
 )  # fmt: skip
 @pytest.mark.long
-def test_outcomes(site: Site, keys: tuple[str, ...], rest: str, scripts: tuple[Script, ...]) -> None:
-    """Clients of every kind get through, or do not, as on the real server, and the log says the same of it."""
+def test_tls_handshake_outcomes_and_logs_match_nats_server(
+    site: Site, keys: tuple[str, ...], rest: str, scripts: tuple[Script, ...]
+) -> None:
+    """Each kind of client is accepted or rejected as by nats-server, with the same log lines."""
     config = site.block(*keys) + rest
     real = outcome(RealServer("-D", config=config, jetstream=False), site, scripts)
     assert outcome(FollowingServer("-D", config=config, jetstream=False), site, scripts) == real
 
 
 @pytest.mark.parametrize("right", [True, False])
-def test_pins(site: Site, *, right: bool) -> None:
+def test_certificate_pinning_matches_nats_server(site: Site, *, right: bool) -> None:
     """A certificate that is not pinned is refused after the handshake."""
     pin = site.client.pin if right else "0" * 64
     config = site.block("verify: true", f'pinned_certs: ["{pin}"]')

@@ -1,4 +1,4 @@
-"""Message tracing: both servers tell the same of where a message went, and whom it reached (PRO-TRC-001)."""
+"""Message tracing: both servers report the same path and the same receivers for a message (PRO-TRC-001)."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ TIMEOUT: Final = 20.0
 
 
 async def _quiet(_: Exception) -> None:
-    """Let the client's own report of an error pass."""
+    """Ignore the errors that the client reports."""
 
 
 async def _connect(server: Deployment, user: str) -> Client:
@@ -55,7 +55,7 @@ async def _connect(server: Deployment, user: str) -> Client:
 
 
 async def _traces(reported: asyncio.Queue[Msg], reached: list[Subscription], *, traced: bool) -> list[object]:
-    """Return the traces told meanwhile, without what differs between two servers, and how many messages arrived."""
+    """Return the new trace events without server-specific values, and the number of messages that arrived."""
     found: list[object] = []
     while (traced and not found) or not reported.empty():
         message = await asyncio.wait_for(reported.get(), TIMEOUT)
@@ -66,8 +66,8 @@ async def _traces(reported: asyncio.Queue[Msg], reached: list[Subscription], *, 
             if "hop" in event:
                 event["hop"] = event["hop"].count(".")  # the order in which routes are numbered is random
             if "error" in event and event["type"] == "js":
-                event["error"] = "any"  # nats-server has words of its own here
-        events = sorted(trace["events"], key=str)  # the order is chance there
+                event["error"] = "any"  # nats-server words this error differently.
+        events = sorted(trace["events"], key=str)  # nats-server's order is random.
         if any(event["type"] == "eg" and event["kind"] == _LEAF and "acc" in event for event in events):
             events = [event for event in events if event["type"] != "se"]  # see docs/divergences.md, "Leaf nodes"
         found.append((message.subject, _without_chance(trace["request"]), events, sorted(trace)))
@@ -112,15 +112,15 @@ async def _play(server: Deployment) -> Seen:
         (shy, "no.1", plain),
         (publisher, "s.1", {**plain, "Nats-Expected-Last-Sequence": "99"}),
         *((publisher, "x.q", headers) for headers in UNTRACED),
-        (publisher, "x.q", {"traceparent": _PARENT + "1"}),  # last: a trace that comes late is found with it
+        (publisher, "x.q", {"traceparent": _PARENT + "1"}),  # Last, so that it also collects a late trace.
     ]
     for client, subject, headers in cases:
         await client.publish(subject, b"hi", headers=headers)
         await client.flush()
         for each in (publisher, receiver, other):
             await each.flush()
-        await js.stream_info("S")  # the stream has answered what came before
-        traced = headers not in UNTRACED  # nats-server tells of a trace in its own time
+        await js.stream_info("S")  # The stream has now handled the earlier messages.
+        traced = headers not in UNTRACED  # nats-server publishes traces asynchronously.
         seen.append((subject, await _traces(reported, reached, traced=traced)))
     seen.append(("stored", (await js.stream_info("S")).state.messages))
     seen.append(("kept", (await js.get_msg("S", 1)).headers))
@@ -132,7 +132,7 @@ async def _play(server: Deployment) -> Seen:
 @pytest.mark.req("PRO-TRC-001", "CFG-TOP-006")
 @pytest.mark.layouts(ci="cluster-callout")
 def test_both_servers_trace_alike(servers: Servers) -> None:
-    """A trace tells who published, what was mapped, which account, stream and subscriber got it, or why none did."""
+    """A trace shows the publisher, mappings, and each account, stream and subscriber reached, or why none was."""
     with servers.pair(CONFIG) as pair:
         there, here = (asyncio.run(_play(each)) for each in pair)
     for ours_of, real_of in zip(here, there, strict=True):

@@ -1,7 +1,7 @@
-"""The WebSocket listener beside the real server's: the same bytes sent, the same bytes back.
+"""The WebSocket listener returns the same bytes as nats-server's for the same input.
 
-Left out of the comparison: the fields of INFO, the date of an error, and the close frame for a violation of the
-framing, which the real server writes or not as its threads have it.
+The comparison omits the fields of INFO, the date of an error, and the close frame after a framing violation. Whether
+nats-server writes that frame depends on the timing of its threads.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ T = TypeVar("T")
 TIMEOUT_SECONDS: Final = 0.2
 QUIET_SECONDS: Final = 0.03
 _PATIENCES: Final = (1, 1, 3, 10)
-"""How much longer both are listened to at each try: a server that differs may have been kept from answering in time."""
+"""The factor on the timeout for each attempt. A difference may only mean that a server was too slow to respond."""
 
 HELLO: Final = b'CONNECT {"verbose":false}\r\n'
 R: Final = request()
@@ -106,7 +106,7 @@ ORIGINS: Final = (
 
 
 class Pair:
-    """A refjs and a real server with the same ``websocket`` block."""
+    """A refjs server and a nats-server with the same ``websocket`` block."""
 
     def __init__(self, config: WebSocketConfig, block: str) -> None:
         self._serving = Serving(ServerOptions(websocket=config))
@@ -128,7 +128,7 @@ class Pair:
         self._serving.__exit__()
 
     def hear(self, sent: Sequence[bytes], shown: Callable[[list[bytes]], T]) -> tuple[T, T]:
-        """Return what is ``shown`` of the answers of nats-server and of refjs, heard until they agree, or for long."""
+        """Return what is ``shown`` of both servers' responses. Retry with longer timeouts until they agree."""
         real = ours = None
         for timeout in _PATIENCES:
             real, ours = (shown(_converse(port, sent, timeout)) for port in self.ports)
@@ -139,7 +139,7 @@ class Pair:
         return real, ours
 
     def compare(self, *conversations: Sequence[bytes]) -> list[bytes]:
-        """Have each conversation on a connection of its own with both; return the answers, which are the same."""
+        """Run each conversation on a new connection to each server, and return the responses, which must match."""
         answers: list[bytes] = []
         for sent in conversations:
             real, ours = self.hear(sent, list)
@@ -149,7 +149,7 @@ class Pair:
 
 
 def _converse(port: int, sent: Sequence[bytes], timeout: int) -> list[bytes]:
-    """Send one after the other, each when the answer to the one before is complete, as far as silence tells."""
+    """Send each item after the response to the previous one is complete, as judged by a period of silence."""
     answers: list[bytes] = []
     with socket.create_connection((HOST, port)) as connection:
         for each in sent:
@@ -184,23 +184,23 @@ def _pair() -> Iterator[Pair]:
 @pytest.mark.peer
 @pytest.mark.req("CFG-WS-001", "CFG-WS-002")
 @pytest.mark.parametrize("name", REQUESTS)
-def test_upgrades(pair: Pair, name: str) -> None:
-    """Each request is answered as the real server answers it, checked in the same order."""
+def test_upgrade_responses_match_nats_server(pair: Pair, name: str) -> None:
+    """Each upgrade request gets nats-server's response, and its checks run in the same order."""
     pair.compare(REQUESTS[name])
 
 
 @pytest.mark.peer
 @pytest.mark.req("CFG-WS-003")
 @pytest.mark.parametrize("name", FRAMES)
-def test_frames(pair: Pair, name: str) -> None:
-    """What frames carry is understood, and answered in the same frames."""
+def test_frame_handling_matches_nats_server(pair: Pair, name: str) -> None:
+    """Both servers understand the same frames and respond with the same frames."""
     pair.compare([R, *FRAMES[name]])
 
 
 @pytest.mark.peer
 @pytest.mark.req("CFG-WS-003")
-def test_violations(pair: Pair) -> None:
-    """A violation of the framing ends the connection on both, with status 1002 or without a word."""
+def test_framing_violation_closes_the_connection(pair: Pair) -> None:
+    """A framing violation closes the connection on both servers, with the status 1002 or silently."""
     for name, sent in VIOLATIONS.items():
         for port in pair.ports:
             answer = _last(port, [R, sent])
@@ -222,8 +222,8 @@ def test_violations(pair: Pair) -> None:
         ),
     ],
 )
-def test_origins(config: WebSocketConfig, block: str) -> None:
-    """The pages that may connect are the same ones."""
+def test_origin_checks_match_nats_server(config: WebSocketConfig, block: str) -> None:
+    """Both servers allow the same origins."""
     with Pair(config, block) as pair:
         answers = pair.compare(
             *([request(Origin=origin)] for origin in ORIGINS), [request(Sec_WebSocket_Origin="http://e")]
@@ -233,7 +233,7 @@ def test_origins(config: WebSocketConfig, block: str) -> None:
 
 @pytest.mark.peer
 @pytest.mark.req("CFG-WS-003")
-def test_compression() -> None:
+def test_compression_negotiation_and_use_match_nats_server() -> None:
     """Compression is negotiated for the same offers, and used for messages of the same sizes."""
     offers = (
         DEFLATE, "permessage-deflate", "permessage-deflate; client_max_window_bits", "foo, " + DEFLATE,
@@ -264,10 +264,10 @@ def test_compression() -> None:
 
 @pytest.mark.peer
 @pytest.mark.req("CFG-WS-001")
-def test_headers() -> None:
+def test_configured_headers_are_in_the_upgrade_response() -> None:
     """Configured headers are part of the answer to an upgrade."""
     config = WebSocketConfig(host=HOST, port=-1, headers=(("X-One", "1"), ("X-Two", "zwei")))
     with Pair(config, 'headers { "X-One": "1", "X-Two": "zwei" }') as pair:
-        real, ours = pair.hear([R], lambda answers: sorted(answers[0].split(b"\r\n")))  # it writes them in any order
+        real, ours = pair.hear([R], lambda answers: sorted(answers[0].split(b"\r\n")))  # The order is random.
         assert ours == real
         assert {b"X-One: 1", b"X-Two: zwei"} <= set(ours)

@@ -1,4 +1,4 @@
-"""Raw bytes to the real server and to refjs: the same bytes come back, the same connections close."""
+"""For the same raw bytes, refjs and nats-server return the same bytes and close the same connections."""
 
 from __future__ import annotations
 
@@ -33,21 +33,21 @@ def ours(data: bytes) -> Answer:
 
 
 def in_plain_decimals(data: bytes) -> bytes:
-    """Undo the one liberty we take: sizes go out in plain decimals, where the real server repeats ``02`` as it came."""
+    """Remove leading zeros from sizes. refjs sends plain decimals, whereas nats-server repeats ``02`` unchanged."""
     return re.sub(rb"(MSG [^\r\n]* )0+(?=\d)", rb"\1", re.sub(rb"(MSG [^\r\n]* )0+(?=\d+ )", rb"\1", data))
 
 
 @pytest.fixture(scope="module")
 def address() -> Iterator[tuple[str, int]]:
-    """Where the real server listens."""
+    """The address of nats-server."""
     with RealServer(jetstream=False) as server:
         yield server.host, server.port
 
 
 @pytest.mark.peer
 @pytest.mark.parametrize("cases", CASES)
-def test_the_real_server_answers_the_same(address: tuple[str, int], cases: list[bytes]) -> None:
-    """To each of the byte strings the real server sends the bytes that refjs sends, and closes where refjs closes."""
+def test_raw_protocol_lines_get_the_same_bytes_back(address: tuple[str, int], cases: list[bytes]) -> None:
+    """For each byte string, both servers send the same bytes and agree on closing the connection."""
     different = []
     for case in cases:
         expected = ours(case)
@@ -60,8 +60,10 @@ def test_the_real_server_answers_the_same(address: tuple[str, int], cases: list[
 @pytest.mark.peer
 @pytest.mark.req("PRO-OPS-001", "PRO-OPS-002", "PRO-OPS-011")
 @given(conversation=conversations, quiet=st.booleans())
-def test_the_real_server_hears_the_same(address: tuple[str, int], conversation: bytes, *, quiet: bool) -> None:
-    """In a random conversation, too, real server and refjs answer the same bytes and close at the same place."""
+def test_random_protocol_conversations_get_the_same_bytes_back(
+    address: tuple[str, int], conversation: bytes, *, quiet: bool
+) -> None:
+    """In a random conversation, both servers send the same bytes and close at the same point."""
     sent = (QUIET if quiet else b"") + conversation + PING
     expected = ours(sent)
     found = exchange(address, sent, expected)

@@ -1,6 +1,6 @@
-"""Raw bytes that clients may send, well-formed and not: lines by requirement, and random conversations of them.
+"""Well-formed and malformed bytes that clients may send: lines grouped by rule, and random conversations of them.
 
-A line says nothing about its outcome: right is what the real server does.
+The lines have no expected outcomes, because the behaviour of nats-server is the reference.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ QUIET: Final = b'CONNECT {"verbose":false,"pedantic":false,"headers":true}\r\nSU
 HEADERS: Final = b"NATS/1.0\r\n\r\n"
 BIG: Final = b"999999999"
 
-# Sent after QUIET, whole; where the connection should go on, a PING shows that it does.
+# Each is sent in one piece after QUIET. If the connection should stay open, a PING confirms that it does.
 LINES: Final = {
     "PRO-OPS-001": [
         b"ping\r\n", b"PING\n", b"PING \r\n", b"PING x\r\n", b"PINGx\r\n", b"PING\rx\n", b"PING\r\r\nPING\r\n",

@@ -1,4 +1,4 @@
-"""Accounts as text: the configuration file that says what records say."""
+"""Renders account records as the text of a configuration file."""
 
 from __future__ import annotations
 

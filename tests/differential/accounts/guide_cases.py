@@ -1,4 +1,4 @@
-"""The examples of ``docs/security.md``, with clients that try what they may and what they may not."""
+"""The examples of ``docs/security.md``, with clients that try both permitted and forbidden operations."""
 
 from __future__ import annotations
 
@@ -157,22 +157,22 @@ JETSTREAM: Final = script(
             ("admin", "a"), ("shop", "p"), ("shipping", "s"), ("auditor", "u"), ("planner", "l"))),
         _api("admin", "STREAM.CREATE.ORDERS", name="ORDERS", subjects=["orders.>"], allow_direct=True),
         _consumer("admin", "ship"), _consumer("admin", "other"),
-        # the shop stores orders and nothing else
+        # The shop may store orders and do nothing else.
         Ask("shop", "orders.eu.1", b"e"), Ask("shop", "orders.us.1", b"u"), Say("shop", b"SUB orders.> 1\r\n"),
         _refused("shop", "$JS.API.STREAM.INFO.ORDERS"), _refused("shop", "$JS.API.STREAM.PURGE.ORDERS"),
         _refused("shop", "$JS.ACK.ORDERS.ship.1.1.1.1.1"), Say("shop", b"SUB _INBOX.admin 2\r\n"),
-        # shipping works through one consumer
+        # Shipping may use one consumer.
         Ask("shipping", _NEXT + "ship"), Ask("shipping", "$JS.ACK.ORDERS.ship.1.1.1.1700000000000000000.1", b"+ACK"),
         _api("shipping", "CONSUMER.INFO.ORDERS.ship"), _refused("shipping", _NEXT + "other"),
         _refused("shipping", "$JS.ACK.ORDERS.other.1.1.1.1.1"), _refused("shipping", "orders.eu.2"),
         _refused("shipping", "$JS.API.CONSUMER.DELETE.ORDERS.ship"),
         _refused("shipping", "$JS.API.STREAM.MSG.GET.ORDERS", b'{"seq":2}'),
-        # the auditor sees figures, and the orders of Europe
+        # The auditor may read statistics and the European orders.
         _api("auditor", "STREAM.NAMES"), _api("auditor", "STREAM.INFO.ORDERS"),
         _api("auditor", "CONSUMER.INFO.ORDERS.other"), Ask("auditor", "$JS.API.DIRECT.GET.ORDERS.orders.eu.1"),
         _refused("auditor", "$JS.API.DIRECT.GET.ORDERS.orders.us.1"), _refused("auditor", "$JS.API.DIRECT.GET.ORDERS"),
         _refused("auditor", "$JS.API.STREAM.DELETE.ORDERS"), _refused("auditor", "$JS.API.STREAM.UPDATE.ORDERS"),
-        # the planner makes one consumer, of European orders
+        # The planner may create one consumer, for the European orders.
         _consumer("planner", "plan", "orders.eu.>"),
         _refused("planner", "$JS.API.CONSUMER.CREATE.ORDERS.plan.orders.us.>"),
         _refused("planner", "$JS.API.CONSUMER.CREATE.ORDERS.plan"), _refused("planner", _NEXT + "plan"),

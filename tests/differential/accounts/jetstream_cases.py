@@ -1,4 +1,4 @@
-"""Scripts about JetStream in accounts: who has it, and how much of it (CFG-JS-003, CFG-JS-004, PRO-AUT-010)."""
+"""Scripts about which accounts have JetStream, and with which limits (CFG-JS-003, CFG-JS-004, PRO-AUT-010)."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def api(client: str, endpoint: str, **body: object) -> Ask:
 
 
 def stream(client: str, name: str, what: str = "CREATE", **config: object) -> Ask:
-    """Return a request to create a stream that captures its own name in small letters, or to update it."""
+    """Return a request to create or update a stream whose subjects start with its name in lower case."""
     whole = {"name": name, "subjects": [f"{name.lower()}.>"], **config}
     return api(client, f"STREAM.{what}.{name}", **whole)
 
@@ -67,7 +67,7 @@ def consumer(client: str, stream_: str, name: str, **config: object) -> Ask:
 
 
 def come(name: str) -> Say:
-    """Let a client log in and listen on its inbox."""
+    """Return a step in which a client logs in and subscribes to its inbox."""
     return Say(name, connect(name, P) + listen(name))
 
 
@@ -77,7 +77,7 @@ def publish(client: str, subject: str, size: int, times: int = 1) -> list[Step]:
 
 
 def script(name: str, steps: list[Step], *requirements: str) -> Script:
-    """Return a script under the accounts above."""
+    """Return a script that uses the accounts above."""
     return Script(name, _CONFIG, BrokerOptions(security=_SECURITY), tuple(steps), requirements)
 
 

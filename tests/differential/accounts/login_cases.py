@@ -1,4 +1,4 @@
-"""Scripts about who gets in: a configuration, and clients that try (PRO-AUT, PRO-CON)."""
+"""Scripts about authentication: each has a configuration and clients that try to log in (PRO-AUT, PRO-CON)."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ BROKEN: Final = Script(
     options(SecurityConfig(users=(user("a"),))),
     attempts(b"CX", b"CONNEX\r\n", b"CONNECT x\r\n", b"CONNECT " + b"x" * 5000, b"C\r\n", b"X", b"PUBX"),
     ("PRO-CON-004", "PRO-CON-005", "PRO-OPS-012"),
-    log=False,  # refjs does not tell where its parser stands
+    log=False,  # refjs does not log the state of its parser.
 )
 
 TOKEN: Final = Script(

@@ -1,4 +1,4 @@
-"""Scripts about operator mode: who gets in by which claims, with what rights (PRO-AUT-004 and following)."""
+"""Scripts about operator mode: which claims admit a client, and with which permissions (PRO-AUT-004 and following)."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ NOW: Final = int(time.time())
 
 @final
 class Realm:
-    """An operator, its system account, and the tokens of its accounts."""
+    """An operator, its system account, and the JWTs of its accounts."""
 
     def __init__(self, *, jetstream: bool = False) -> None:
         self.operator, self.system = operator_key(), account_key()
@@ -49,7 +49,7 @@ class Realm:
     def script(
         self, name: str, steps: list[Step], *requirements: str, log: bool = True, claimed: str = "", **operator: object
     ) -> Script:
-        """Return a script in which everybody believes in this operator, or in the token ``claimed`` of it."""
+        """Return a script whose server trusts this operator, or the operator JWT ``claimed`` if it is given."""
         claimed = claimed or operator_token(self.operator, **operator)
         preload = "\n".join(f"{account}: {text}" for account, text in self.tokens.items())
         security = SecurityConfig(trust=TrustConfig(operators=(claimed,)), system_account=self.system.public)
@@ -68,7 +68,7 @@ class Realm:
 
 
 def shows(text: str, signer: Key | None, **options: str | int | bool) -> Callable[[str], bytes]:
-    """Return a CONNECT that shows a token and signs the nonce with ``signer``."""
+    """Return a CONNECT that presents a JWT and signs the nonce with ``signer``."""
 
     def line(nonce: str) -> bytes:
         given: dict[str, str | int | bool] = {"jwt": text, "headers": True, "no_responders": True, **options}
@@ -135,7 +135,7 @@ def _logins() -> Script:
 
 
 def _first_version() -> Script:
-    """Tokens of version 1: the operator's, the accounts', those of users and the leave to import."""
+    """Return a script with version 1 JWTs for the operator, the accounts, the users and an activation."""
     realm, key, signer, other = Realm(), user_key(), account_key(), account_key()
     exporter = account_key()
     limits = {name: value for name, value in UNLIMITED.items() if name != "leaf"}
@@ -186,7 +186,7 @@ def _rights() -> Script:
         {"subs": 2, "payload": 4},
         {"subs": 1, "payload": 3},
         {"subs": 100, "payload": 1 << 30},
-        {"data": 2},  # which nats-server reads, and does not hold anybody to
+        {"data": 2},  # nats-server parses this limit but does not enforce it.
         {"pub": {"allow": ["s.>"], "deny": ["s.b"]}, "sub": {"deny": ["s.b"]}},
         {"resp": {"max": 1, "ttl": 0}},
         {"sub": {"allow": ["s.a q"]}},
@@ -388,4 +388,4 @@ def _create(client: str, stream: str, **config: object) -> Ask:
 
 
 BUILDERS: Final = (_logins, _first_version, _rights, _entries, _scopes, _ends, _activations, _sharing, _jetstream)
-"""What makes the scripts, anew for each use: tokens that run out soon must not be old."""
+"""The functions that build the scripts. Each use builds a new script, because some JWTs expire quickly."""

@@ -65,7 +65,7 @@ _USERS: Final = SecurityConfig(
 
 
 def permitted(name: str, steps: tuple[Step, ...], *requirements: str) -> Script:
-    """Return a script under the permissions above."""
+    """Return a script that uses the permissions above."""
     return Script(name, _PERMISSIONS, options(_USERS), steps, requirements)
 
 

@@ -1,7 +1,7 @@
-"""Scenes: several clients say something one after the other, and everybody notes what they hear.
+"""Scenes: several clients send operations in turn, and each client records what it receives.
 
-The same scene plays on the released server and on a broker in virtual time; what differs by nature (random tokens,
-round trips, times) is put out of sight, so that the rest can be compared byte for byte.
+The same scene runs on nats-server and on a broker in virtual time. Values that always differ (random tokens, round-trip
+times, timestamps) are masked, so that the rest can be compared byte for byte.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class Speaker(ABC):
 
     @abstractmethod
     def hear(self) -> bytes:
-        """Return all that has come since, once the server has done everything it was asked."""
+        """Return the data received since the last call, after the server has processed everything sent to it."""
 
     @abstractmethod
     def leave(self) -> None:
@@ -61,7 +61,7 @@ class Stage(ABC):
 
     @abstractmethod
     def enter(self, name: str) -> Speaker:
-        """Let a client in as the user ``name``, whose password is the name."""
+        """Connect a client as the user ``name``, whose password equals the name."""
 
     @abstractmethod
     def wait(self, seconds: float) -> None:
@@ -69,14 +69,14 @@ class Stage(ABC):
 
     @abstractmethod
     def settle(self) -> None:
-        """Let the server do what nobody can wait for."""
+        """Give the server time for work whose completion no client can observe."""
 
 
 def play(stage: Stage, lines: Sequence[str]) -> list[str]:
-    """Play the lines ``who: what`` and return, after each, who heard what.
+    """Run the lines ``who: what``, and return what each client received after each line.
 
-    ``who`` is a user's name and a number; ``what`` is ``PUB subject [reply] =body``, ``HPUB ... =Name: value|body``,
-    ``LEAVE``, or a line of the protocol; ``LAST`` stands for the reply subject that came last.  ``wait 0.5`` waits.
+    ``who`` is a user's name and a number. ``what`` is ``PUB subject [reply] =body``, ``HPUB ... =Name: value|body``,
+    ``LEAVE``, or a protocol line. ``LAST`` stands for the most recent reply subject. ``wait 0.5`` waits.
     """
     cast: dict[str, Speaker] = {}
     try:
@@ -100,7 +100,7 @@ def _play(stage: Stage, lines: Sequence[str], cast: dict[str, Speaker]) -> list[
             else:
                 cast[who].say(_frame(what.encode().replace(b"LAST", cast[who].last_reply)))
         stage.settle()
-        for _ in range(2):  # what the first round shows that a server did may be heard by all in the second
+        for _ in range(2):  # An action that the first round reveals may reach other clients only in the second.
             heard = {name: speaker.hear() for name, speaker in cast.items()}
             for name in sorted(heard):
                 if heard[name]:
@@ -116,12 +116,12 @@ def _remember(speaker: Speaker, heard: bytes) -> None:
 
 
 def _seen(heard: bytes) -> str:
-    """Return the frames, which come in no certain order to several subscriptions of a client, in a certain one."""
+    """Return the frames in sorted order, because their order across a client's subscriptions is undefined."""
     return b"".join(sorted(map(_comparable, _frames(heard)))).decode("latin-1")
 
 
 def _comparable(frame: bytes) -> bytes:
-    """Return a frame without what differs by nature, and without its sizes where that is part of what they count."""
+    """Return a frame with its variable parts masked, and without its sizes if they include a masked part."""
     head, end, rest = frame.partition(b"\r\n")
     shown = rest
     for pattern, mask in _UNSEEN:
@@ -245,14 +245,14 @@ class VirtualStage(Stage):
 
     def enter(self, name: str) -> Speaker:
         client = self._server.connect()
-        self._server.advance(MILLISECOND)  # of which the round trip is made
+        self._server.advance(MILLISECOND)  # This is the round-trip time.
         return _VirtualSpeaker(client, name)
 
     def wait(self, seconds: float) -> None:
         self._server.advance(int(seconds * SECOND))
 
     def settle(self) -> None:
-        """Do nothing: all is done."""
+        """Do nothing, because a virtual server has no background work."""
 
 
 def play_both(

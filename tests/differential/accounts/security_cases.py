@@ -1,4 +1,4 @@
-"""Scripts about accounts: their limits, the system's, and what a reload changes (PRO-ACC, PRO-LIV-004)."""
+"""Scripts about account limits, the system account and reloads (PRO-ACC, PRO-LIV-004)."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ LIMITS: Final = Script(
         Say("b2", connect("b", P, name="n") + connect("a", P, name="m")),
     ),
     ("PRO-ACC-006", "PRO-LIV-004", "PRO-LIV-005", "PRO-CON-012", "PRO-AUT-011"),
-    log=False,  # the real server writes some of these lines twice
+    log=False,  # nats-server writes some of these lines twice.
 )  # fmt: skip
 
 SYSTEM: Final = Script(
@@ -151,7 +151,7 @@ RELOAD: Final = Script(
         Say("a4", connect("a3", "changed")),
     ),
     ("PRO-AUT-008", "CFG-RLD-002"),
-    log=False,  # the order in which clients are looked at is not promised
+    log=False,  # The order in which clients are checked is undefined.
 )  # fmt: skip
 
 USER_INFO: Final = Script(

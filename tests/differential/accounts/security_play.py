@@ -1,7 +1,7 @@
-"""Several clients talk to a server that asks who they are; what each of them gets, from refjs and from the real server.
+"""Runs scripts of several clients against refjs and nats-server with authentication, and records what each receives.
 
-A script is a list of steps.  After every step each client that is open sends PING and reads up to the PONG, so that
-what a step did is known to be over; nothing is decided by waiting.
+A script is a list of steps. After every step, each open client sends PING and reads up to the PONG. This proves that
+the step has finished, so no result depends on a timeout.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from tests.differential.layouts.pool import Servers
 from tests.released_server import followed
 
 Line: TypeAlias = bytes | Callable[[str], bytes]
-"""What a client says; a function is given the nonce of its INFO."""
+"""The data that a client sends. A function receives the nonce from the client's INFO."""
 
 _SHOWN: Final = ("auth_required", "max_payload", "connect_info", "remote_account", "acc_is_sys")
 _MESSAGE: Final = re.compile(rb"H?MSG ([^\r\n]* )?(\d+)\r\n")
@@ -49,7 +49,7 @@ _DELIVERY: Final = re.compile(r"(\$JS\.ACK\.\S+)\.\d{19}\.")
 
 
 class Say(NamedTuple):
-    """``client`` says ``line``; it connects first where it has not yet."""
+    """``client`` sends ``line``, and connects first if necessary."""
 
     client: str
     line: Line
@@ -64,7 +64,7 @@ class Ask(NamedTuple):
 
 
 class Come(NamedTuple):
-    """``client`` connects, and says nothing until time has passed."""
+    """``client`` connects, and sends nothing until time has passed."""
 
     client: str
 
@@ -76,7 +76,7 @@ class Wait(NamedTuple):
 
 
 class Reload(NamedTuple):
-    """Another configuration comes into force."""
+    """The server reloads with another configuration."""
 
     config: str
     security: SecurityConfig
@@ -88,7 +88,7 @@ Step: TypeAlias = Say | Ask | Come | Wait | Reload
 @final
 @dataclass(frozen=True, slots=True)
 class Script:
-    """A configuration, as nats-server reads it and as our core obeys it, and what happens under it."""
+    """A configuration, as a file for nats-server and as options for refjs, and the steps to run under it."""
 
     name: str
     config: str
@@ -96,34 +96,34 @@ class Script:
     steps: tuple[Step, ...]
     requirements: tuple[str, ...]
     log: bool = True
-    """Whether the lines of the operator's log are compared as well."""
+    """Whether the server logs are compared as well."""
     outside: ExternalServices | None = None
-    """In operator mode: where claims are, in the words of our core."""
+    """In operator mode, the services from which the refjs core gets claims."""
 
 
 @final
 @dataclass(slots=True)
 class Outcome:
-    """What each client got after each step, and what the operator read."""
+    """What each client received after each step, and the server's log lines."""
 
     received: list[tuple[str, list[str]]] = field(default_factory=list)
     log: list[str] = field(default_factory=list)
 
 
 def connect(user: str = "", password: str = "", /, **options: str | int | bool) -> bytes:
-    """Return a CONNECT that asks for neither ``+OK`` nor pedantry, unless ``options`` say so."""
+    """Return a CONNECT with ``verbose`` and ``pedantic`` off, unless ``options`` set them."""
     given: dict[str, object] = {"verbose": False, "pedantic": False, **options}
     given.update({"user": user, "pass": password} if user else {})
     return b"CONNECT " + json.dumps(given).encode() + b"\r\n"
 
 
 def listen(client: str) -> bytes:
-    """Return what a client says that is going to ask."""
+    """Return the SUB for the inbox of a client that will send requests."""
     return f"SUB _INBOX.{client} 99\r\n".encode()
 
 
 def signed(key: Key, encode: Callable[[bytes], bytes], *, user: str = "", protocol: int = 0) -> Callable[[str], bytes]:
-    """Return a CONNECT that signs the challenge with ``key``."""
+    """Return a CONNECT that signs the nonce with ``key``."""
 
     def line(nonce: str) -> bytes:
         signature = encode(key.sign(nonce.encode())).decode()
@@ -133,7 +133,7 @@ def signed(key: Key, encode: Callable[[bytes], bytes], *, user: str = "", protoc
 
 
 def raw_url(signature: bytes) -> bytes:
-    """Return base 64 as clients send it."""
+    """Return the signature in unpadded URL-safe base64, as clients send it."""
     return base64.urlsafe_b64encode(signature).rstrip(b"=")
 
 
@@ -141,18 +141,18 @@ def raw_url(signature: bytes) -> bytes:
 
 
 class End(ABC):
-    """One client's end."""
+    """The client side of a connection."""
 
     nonce: str = ""
     closed: bool = False
 
     @abstractmethod
     def exchange(self, data: bytes) -> bytes:
-        """Send ``data`` and PING, and return what comes up to the PONG, or to the end of the connection."""
+        """Send ``data`` and PING, and return what arrives up to the PONG or the end of the connection."""
 
     @abstractmethod
     def ask(self, data: bytes) -> bytes:
-        """Send ``data`` and return the message that answers."""
+        """Send ``data`` and return the reply message."""
 
 
 @final
@@ -177,7 +177,7 @@ class Virtual(End):
 
 @final
 class Real(End):
-    """A client of the real server."""
+    """A client of a server process."""
 
     def __init__(self, port: int) -> None:
         self._socket = socket.create_connection(("127.0.0.1", port))
@@ -200,7 +200,7 @@ class Real(End):
         return received
 
     def _take_what_is_there(self) -> None:
-        """Read before anything is written: what a server said last is lost when it is written to once it has closed."""
+        """Read before writing, because a write to a closed connection discards the server's last data."""
         self._socket.settimeout(0)
         with contextlib.suppress(BlockingIOError, ConnectionError):
             while more := self._socket.recv(1 << 16):
@@ -219,12 +219,12 @@ class Real(End):
         return data
 
     def close(self) -> None:
-        """Hang up."""
+        """Close the connection."""
         self._socket.close()
 
 
 def _is_whole(data: bytes) -> bool:
-    """Tell whether the last frame of ``data`` is a whole message."""
+    """Return whether the last frame of ``data`` is a complete message."""
     found = list(_MESSAGE.finditer(data))
     return bool(found) and len(data) == found[-1].end() + int(found[-1][2]) + 2
 
@@ -241,7 +241,7 @@ def _nonce(info: bytes) -> str:
 def play(
     script: Script, open_: Callable[[], End], act: Callable[[Wait | Reload], None], ends: dict[str, End]
 ) -> Outcome:
-    """Let the steps of ``script`` happen."""
+    """Run the steps of ``script``."""
     outcome = Outcome()
     silent: set[str] = set()
     for step in script.steps:
@@ -272,7 +272,7 @@ def _request(step: Ask) -> bytes:
 
 
 def on_refjs(script: Script) -> Outcome:
-    """Return what happens on refjs."""
+    """Return the outcome on refjs."""
     now = EPOCH if script.outside is None else time.time_ns()
     server = VirtualServer(
         replace(script.options, profile=followed()), now=now, crypto=LibraryCrypto(), outside=script.outside
@@ -290,9 +290,9 @@ def on_refjs(script: Script) -> Outcome:
 
 
 def on_both(servers: Servers, build: Callable[[], Script]) -> tuple[Outcome, Outcome]:
-    """Return what happens on refjs and on the real server; a difference counts where it shows several times in a row.
+    """Return the outcomes on refjs and on nats-server. A difference counts only if it occurs several times in a row.
 
-    Which of its threads is first, and whether the machine lets it answer in time, may decide what the latter says once.
+    A single outcome of nats-server can depend on the order of its threads and on the load of the machine.
     """
     if not servers.standalone:
         return _in_layout(servers, build)
@@ -326,7 +326,7 @@ def _in_layout(servers: Servers, build: Callable[[], Script]) -> tuple[Outcome, 
 
 
 def on_process(script: Script, make: type[RealServer | FollowingServer]) -> Outcome:
-    """Return what happens on a server that is started with the configuration file."""
+    """Return the outcome on a server process that is started with the configuration file."""
     with make(config=script.config, jetstream=script.options.jetstream) as server:
 
         def reload(config: str) -> None:
@@ -360,12 +360,12 @@ def _errors(log: str) -> list[str]:
 
 
 def _without_name(line: str) -> str:
-    """Return a log line without address and number of the connection."""
+    """Return a log line without the connection's address and ID."""
     return re.sub(r"^\S+ - cid:\d+ - ", "", line)
 
 
 def _frames(end: End, data: bytes) -> list[str]:
-    """Return the frames of ``data``; messages last and sorted, since the order of subscriptions is not promised."""
+    """Return the frames of ``data`` with the messages last and sorted, because their order is undefined."""
     others: list[str] = []
     messages: list[str] = []
     while data:
@@ -382,20 +382,20 @@ def _frames(end: End, data: bytes) -> list[str]:
         else:
             others.append(_shown(line))
             data = rest
-    if any("(sid " in line for line in others):  # what a reload takes away, in any order
+    if any("(sid " in line for line in others):  # A reload removes subscriptions in any order.
         others.sort()
     return [*others, *sorted(messages), *(["closed"] if end.closed else [])]
 
 
 def _with_lists_in_order(text: str) -> str:
-    """Return JSON with its lists of subjects sorted: nats-server tells them in any order."""
+    """Return the JSON with its subject lists sorted, because nats-server lists them in any order."""
     return re.sub(
         r'"(allow|deny)":\[([^]]*)\]', lambda found: f'"{found[1]}":[{",".join(sorted(found[2].split(",")))}]', text
     )
 
 
 def _shown(line: bytes) -> str:
-    """Return a control line; of INFO only what depends on who asks."""
+    """Return a control line. INFO is reduced to the fields that depend on the client."""
     if not line.startswith(b"INFO "):
         return line.decode()
     info = json.loads(line.removeprefix(b"INFO "))

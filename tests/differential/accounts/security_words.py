@@ -1,4 +1,4 @@
-"""Words in which scripts about security are written: users, logins, attempts (see ``security_play``)."""
+"""Building blocks for security scripts: users, logins and attempts (see ``security_play``)."""
 
 from __future__ import annotations
 
@@ -22,22 +22,22 @@ P: Final = "p"
 
 
 def options(security: SecurityConfig) -> BrokerOptions:
-    """Return the options of a server without JetStream that obeys ``security``."""
+    """Return the options of a server that has ``security`` and no JetStream."""
     return BrokerOptions(jetstream=False, security=security)
 
 
 def bytes_of(text: bytes) -> Callable[[bytes], bytes]:
-    """Return what takes ``text`` for every signature."""
+    """Return an encoder that gives ``text`` for every signature."""
     return lambda _: text
 
 
 def attempts(*lines: Line) -> tuple[Step, ...]:
-    """Let a client of its own say each line."""
+    """Return steps that send each line from a separate client."""
     return tuple(Say(f"client {number}", line) for number, line in enumerate(lines))
 
 
 def tries(client: str, user: str, lines: Sequence[bytes]) -> tuple[Step, ...]:
-    """Let one client, logged in as ``user``, say all lines, one by one."""
+    """Return steps in which one client logs in as ``user`` and sends the lines one by one."""
     return (Say(client, connect(user, P)), *(Say(client, line) for line in lines))
 
 

@@ -1,4 +1,4 @@
-"""What accounts share, as refjs and the released server carry it out: the same scenes, the same words."""
+"""Exports and imports between accounts give the same output on refjs and on nats-server."""
 
 from __future__ import annotations
 
@@ -116,7 +116,7 @@ _STREAM_SCENE = [
 
 @pytest.mark.req("PRO-ACC-001", "PRO-ACC-002", "PRO-ACC-011", "CFG-TOP-006")
 def test_imported_streams(servers: Servers) -> None:
-    """Exported messages reach those who import them, under the names they gave them, and nobody else."""
+    """Exported messages reach only the accounts that import them, under the subjects that those accounts chose."""
     ours, theirs = play_both(servers, _STREAMS, _STREAM_SCENE)
 
     assert ours == theirs
@@ -182,7 +182,7 @@ _LISTEN = ["a: SUB svc.> 1", "a: SUB rr.> 2", "b: SUB _I.> 1", "c: SUB _I.> 1", 
 
 @pytest.mark.req("PRO-ACC-003")
 def test_requests_and_answers(servers: Servers) -> None:
-    """A request reaches the service with who asked; one answer comes back to the inbox, and no second one."""
+    """A request reaches the service with the requester's details. Only the first response reaches the inbox."""
     scene = [
         *_LISTEN,
         "b: PUB one =no reply",
@@ -216,7 +216,7 @@ def test_requests_and_answers(servers: Servers) -> None:
 
 @pytest.mark.req("PRO-ACC-003")
 def test_streams_of_answers(servers: Servers) -> None:
-    """Several answers come until an empty one; a reply to an answer finds its way too."""
+    """Responses are delivered until an empty one arrives. A reply to a response is also routed back."""
     scene = [
         "b: SUB _I.> 1",
         "a: SUB st.> 1",
@@ -244,8 +244,8 @@ def test_streams_of_answers(servers: Servers) -> None:
 
 @pytest.mark.req("PRO-ACC-003")
 @pytest.mark.layouts("standalone")  # Its margins of 100 ms need virtual time on a busy machine.
-def test_answers_too_late(servers: Servers) -> None:
-    """An answer after the threshold is lost; each message of a stream of them starts it anew."""
+def test_response_after_the_response_threshold_is_dropped(servers: Servers) -> None:
+    """A response after the threshold is dropped. Each message of a streamed response restarts the threshold."""
     scene = [
         "b: SUB _I.> 1",
         "a: SUB quick 1",
@@ -268,7 +268,7 @@ def test_answers_too_late(servers: Servers) -> None:
 
 @pytest.mark.req("PRO-ACC-003", "PRO-ACC-012")
 def test_chains_of_imports(servers: Servers) -> None:
-    """A service that is itself imported is reached through all imports, and so are those who asked."""
+    """A request passes through a chain of service imports, and the response returns the same way."""
     scene = [
         *_LISTEN,
         "c: PUB cone _I.1 =two hops",
@@ -317,7 +317,7 @@ _SYSTEM = SecurityConfig(
 
 @pytest.mark.req("PRO-ACC-003", "PRO-ACC-007")
 def test_what_the_system_account_shares(servers: Servers) -> None:
-    """An account that imports requests and events of the system account can ask, and hears of what happens."""
+    """An account that imports from the system account can send system requests and receives system events."""
     scene = [
         "s: SUB $SYS.REQ.> 1",
         "b: SUB _I.> 1",
@@ -332,7 +332,7 @@ def test_what_the_system_account_shares(servers: Servers) -> None:
 
 
 def _without_pages(notes: list[str]) -> list[str]:
-    """Return who heard what, of pages only the head, and without what nats-server now and then asks itself."""
+    """Return the notes without the bodies of monitoring responses and nats-server's occasional internal requests."""
     return [
         note if "s 'HMSG" in note else note[: note.find("{")] for note in notes if ".CONNS 1 $SYS._INBOX_." not in note
     ]
@@ -370,7 +370,7 @@ _TRACES = (
 @pytest.mark.req("EVT-SYS-008")
 @pytest.mark.layouts("standalone", "cluster", "operator", "callout")  # For leaf nodes, see docs/divergences.md.
 def test_latency_metrics(servers: Servers) -> None:
-    """The latency of a service is told, and why there is none."""
+    """A metric reports the latency of a service, or the reason why it could not be measured."""
     scene = [
         "a: SUB metric 1",
         "b: SUB _I.> 1",
@@ -428,7 +428,7 @@ _JETSTREAM = SecurityConfig(
 
 @pytest.mark.req("PRO-ACC-004")
 def test_jetstream_of_another_account(servers: Servers) -> None:
-    """Streams of another account are published to, read and acknowledged through its exports."""
+    """A client can publish to, read and acknowledge the streams of another account through its exports."""
     consumer = '"stream_name":"S","config":{"ack_policy":"explicit"'
     scene = [
         "b: SUB _I.> 1",
@@ -477,7 +477,7 @@ _BORROWED = SecurityConfig(
 
 @pytest.mark.req("PRO-ACC-004", "STR-API-012")
 def test_jetstream_in_place_of_ones_own(servers: Servers) -> None:
-    """An account without JetStream that imports how another's is asked for has that alone; else both answer."""
+    """An account without JetStream gets responses only from an imported JetStream API. With its own, both respond."""
     scene = [
         *[f"{who}: SUB _I.{who}.> 1" for who in "abcde"],
         'a: PUB $JS.API.STREAM.CREATE.S _I.a.1 ={"name":"S","subjects":["x"]}',

@@ -1,4 +1,4 @@
-"""What an account, and the batches of a server, may take: each refusal is the same, and so is what was counted."""
+"""Account limits and server batch limits give the same errors and the same usage counts as in nats-server."""
 
 from __future__ import annotations
 
@@ -22,13 +22,13 @@ INFO: Final[Step] = ("$JS.API.INFO", b"", b"")
 
 
 def stream(name: str, verb: str = "CREATE", **fields: Json) -> Step:
-    """Return the request that makes a stream, or changes it."""
+    """Return the request that creates or updates a stream."""
     body = {"name": name, "subjects": [f"{name.lower()}.>"], "storage": "memory", **fields}
     return f"$JS.API.STREAM.{verb}.{name}", json.dumps(body).encode(), b""
 
 
 def consumer(name: str, **fields: Json) -> Step:
-    """Return the request that makes a consumer of the stream S."""
+    """Return the request that creates a consumer on the stream S."""
     body = {"stream_name": "S", "config": {"durable_name": name, "ack_policy": "explicit", **fields}}
     return f"$JS.API.CONSUMER.CREATE.S.{name}", json.dumps(body).encode(), b""
 
@@ -41,7 +41,7 @@ def batch(name: str, sequence: int = 1, subject: str = "s.a", body: bytes = b"x"
 
 
 def reserved(storage: str) -> list[Step]:
-    """Return streams that ask for more than 1000 bytes together, and one that grows too much."""
+    """Return steps for streams that together reserve more than 1000 bytes, and for one that grows too large."""
     return [
         stream("S", storage=storage, max_bytes=600),
         stream("T", storage=storage, max_bytes=600),
@@ -103,14 +103,14 @@ def judge(servers: Servers, config: str, steps: list[Step]) -> None:
 @pytest.mark.parametrize("limits", ACCOUNTS)
 @pytest.mark.long
 def test_limits_of_an_account(servers: Servers, limits: str) -> None:
-    """A stream, a consumer or a message beyond an account's limit is refused alike, and changes nothing."""
+    """A stream, consumer or message beyond an account's limit gets the same error, and changes nothing."""
     account = f"A {{ users: [{{user: a, password: p}}], jetstream: {{ {limits} }} }}"
     judge(servers, f"jetstream {{ store_dir: js }}\naccounts {{ {account} }}\nno_auth_user: a\n", ACCOUNTS[limits])
 
 
 @pytest.mark.req("ERR-10039", "STR-API-012")
 def test_an_account_without_jetstream(servers: Servers) -> None:
-    """Where JetStream is not enabled for an account, every request is refused with that reason."""
+    """If JetStream is not enabled for an account, every request is rejected with that reason."""
     config = "jetstream { store_dir: js }\naccounts { A { users: [{user: a, password: p}] } }\nno_auth_user: a\n"
     judge(servers, config, [stream("S"), consumer("C"), ("$JS.API.STREAM.NAMES", b"", b"")])
 
@@ -120,5 +120,5 @@ def test_an_account_without_jetstream(servers: Servers) -> None:
     "limits", ["max_inflight_per_stream: 2", "max_inflight_total: 3", "max_msgs: 3", "max_msgs: -1, timeout: '0s'"]
 )
 def test_limits_of_batches(servers: Servers, limits: str) -> None:
-    """Batches that are too many or too large are refused at the configured limit; 0 and less are the default."""
+    """Too many or too large batches are rejected at the configured limit. A limit of 0 or less is the default."""
     judge(servers, f"jetstream {{ store_dir: js\n limits {{ batch {{ {limits} }} }} }}\n", BATCHES)

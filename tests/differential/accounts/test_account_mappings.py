@@ -1,4 +1,4 @@
-"""Account mappings as refjs and the released server carry them out."""
+"""Account subject mappings work the same on refjs and on nats-server."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ _SCENE = [
 @pytest.mark.req("PRO-ACC-005", "PRO-ACC-010", "CFG-TOP-007", "STR-TRF-002")
 @pytest.mark.layouts(*WITHOUT_JWTS)
 def test_mapped_messages(servers: Servers) -> None:
-    """What clients publish goes where the mappings say, for plain messages, requests and streams alike."""
+    """Mappings apply in the same way to plain messages, requests and messages for streams."""
     ours, theirs = play_both(servers, _MAPPED, _SCENE)
 
     assert ours == theirs
@@ -91,7 +91,7 @@ def test_mapped_messages(servers: Servers) -> None:
 @pytest.mark.req("PRO-ACC-005", "PRO-PRM-001")
 @pytest.mark.layouts(*WITHOUT_JWTS)
 def test_permissions_see_the_mapped_subject(servers: Servers) -> None:
-    """A publisher needs leave for what the subject becomes, and none for what it was."""
+    """A publisher needs permission for the mapped subject, and none for the original subject."""
     foo = Permissions(publish=SubjectRule(("foo",)))
     bar = Permissions(publish=SubjectRule(("bar",)))
     users = (UserConfig("a", "a"), UserConfig("p", "p", permissions=foo), UserConfig("q", "q", permissions=bar))
@@ -103,7 +103,7 @@ def test_permissions_see_the_mapped_subject(servers: Servers) -> None:
 
 @pytest.mark.req("STR-API-019", "PRO-ACC-014")
 def test_domain(servers: Servers) -> None:
-    """Requests that name the server's domain are the plain ones for everybody: permissions, listeners, JetStream."""
+    """Permissions, subscribers and JetStream all see a request with the server's domain as a plain API request."""
     plain = Permissions(publish=SubjectRule(("$JS.API.>",)))
     named = Permissions(publish=SubjectRule(("$JS.hub.API.>",)))
     users = (UserConfig("a", "a"), UserConfig("p", "p", permissions=plain), UserConfig("q", "q", permissions=named))

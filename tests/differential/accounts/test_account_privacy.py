@@ -1,4 +1,4 @@
-"""What an exporter learns of another account's users: no more than an import shares, wherever it is told."""
+"""An exporter learns no more about another account's users than the import shares, in any kind of message."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ _SHARED = SecurityConfig(
 @pytest.mark.req("PRO-ACC-003", "EVT-ADV-001", "EVT-SYS-008")
 @pytest.mark.layouts("standalone", "cluster", "operator", "callout")  # A leaf has no imports to share through.
 def test_who_asks_is_told_as_far_as_it_is_shared(servers: Servers) -> None:
-    """Requests, audits of the API, and latency metrics name the account, and its user only where the import shares."""
+    """Requests, API audits and latency metrics name the account. They name the user only if the import shares."""
     scene = [
         "a: SUB $JS.EVENT.> 1",
         "a: SUB metric 2",

@@ -1,4 +1,4 @@
-"""Auth callout: refjs and the real server ask alike, and make the same of every answer."""
+"""Auth callout: refjs and nats-server send the same requests and treat every response the same."""
 
 from __future__ import annotations
 
@@ -32,20 +32,20 @@ from tests.released_server import followed
 
 pytestmark = pytest.mark.peer
 OBEYED = pytest.mark.peer("2.15.3")
-"""Older releases ignore limits of those whom a service lets in, and close them at each reload."""
+"""Older releases ignore the limits of callout users, and close their connections on every reload."""
 
 Body = dict[str, Any]
 Answer = Callable[[Body], bytes]
 
 ISSUER: Final = account_key()
 SERVICE: Final = ServerKeys()
-"""The keys of the service's sealed boxes."""
+"""The keys with which the service encrypts and decrypts."""
 
 _KEY: Final = re.compile(r"[ANUX][A-Z2-7]{55}")
 
 
 def config(xkey: str, allowed: tuple[str, ...]) -> str:
-    """Return the configuration of the real server."""
+    """Return the configuration for nats-server."""
     accounts = f"allowed_accounts: {json.dumps(list(allowed))}" if allowed else ""
     return f"""server_name: S
         accounts {{
@@ -62,7 +62,7 @@ def config(xkey: str, allowed: tuple[str, ...]) -> str:
 
 
 def options(xkey: str, allowed: tuple[str, ...]) -> BrokerOptions:
-    """Return the same for our core."""
+    """Return the equivalent options for refjs."""
     security = SecurityConfig(
         accounts=(
             AccountConfig("AUTH", users=(UserConfig("auth", "p"),)),
@@ -85,7 +85,7 @@ class Site:
 
 @contextlib.contextmanager
 def ours(xkey: str, allowed: tuple[str, ...]) -> Iterator[Site]:
-    """Give our server."""
+    """Yield the refjs server."""
     outside = ExternalServices(identity=ServerKeys(), zones=KnownZones())
     server = VirtualServer(options(xkey, allowed), now=time.time_ns(), crypto=LibraryCrypto(), outside=outside)
 
@@ -97,7 +97,7 @@ def ours(xkey: str, allowed: tuple[str, ...]) -> Iterator[Site]:
 
 @contextlib.contextmanager
 def theirs(xkey: str, allowed: tuple[str, ...]) -> Iterator[Site]:
-    """Give the real server."""
+    """Yield the nats-server."""
     ends: list[Real] = []
     with RealServer(config=config(xkey, allowed), jetstream=False) as server:
 
@@ -115,7 +115,7 @@ def theirs(xkey: str, allowed: tuple[str, ...]) -> Iterator[Site]:
 
 
 def ask(site: Site, service: End, line: bytes, answer: Answer, xkey: str) -> tuple[Body, bytes, bool]:
-    """Let a client connect; return what the service read, what the client got, and whether it was closed."""
+    """Connect a client. Return the service's request, the data that the client received, and whether it closed."""
     client = site.open()
     if isinstance(client, Real):
         client._socket.sendall(line + b"PING\r\n")
@@ -141,7 +141,7 @@ def ask(site: Site, service: End, line: bytes, answer: Answer, xkey: str) -> tup
 
 
 def respond(request: Body, *, signer: Key = ISSUER, sub: str = "", aud: str = "", **body: str) -> bytes:
-    """Return the answer to a request; ``sub`` and ``aud`` replace the right ones."""
+    """Return the response to a request. ``sub`` and ``aud`` override the correct values."""
     about = request["nats"]
     claims = {"aud": aud or about["server_id"]["id"]}
     return token("authorization_response", sub or about["user_nkey"], signer, {"claims": claims, **body}).encode()
@@ -150,7 +150,7 @@ def respond(request: Body, *, signer: Key = ISSUER, sub: str = "", aud: str = ""
 def user(
     request: Body, *, signer: Key = ISSUER, aud: str = "APP", subject: str = "", exp: int = 0, **body: object
 ) -> str:
-    """Return the token of the user that a request asks about."""
+    """Return a JWT for the user in a request."""
     limits: Body = {"pub": {}, "sub": {}, "subs": -1, "data": -1, "payload": -1}
     claims = {"aud": aud, "exp": exp}
     about: Body = {"name": "ann", "claims": claims, **limits, **body}
@@ -190,7 +190,7 @@ ANSWERS: Final[dict[str, Answer]] = {
 
 
 def play(site: Site, answers: dict[str, Answer], xkey: str = "") -> tuple[list[object], list[str]]:
-    """Return what clients got for each answer, and what the log says, keys replaced."""
+    """Return what clients received for each response, and the log lines, with keys masked."""
     service = site.open()
     service.exchange(connect("auth", "p", headers=True, no_responders=True) + b"SUB $SYS.REQ.USER.AUTH 1\r\n")
     seen: list[object] = []
@@ -203,16 +203,16 @@ def play(site: Site, answers: dict[str, Answer], xkey: str = "") -> tuple[list[o
 @pytest.mark.req("PRO-AUT-006", "PRO-PRM-009")
 @pytest.mark.parametrize("allowed", [(), ("APP",)])
 @OBEYED
-def test_answers_count_alike(allowed: tuple[str, ...]) -> None:
-    """Every answer lets a client in, or refuses it with the same reason in the log."""
+def test_callout_responses_admit_or_reject_like_nats_server(allowed: tuple[str, ...]) -> None:
+    """On both servers, each response admits the client or rejects it with the same reason in the log."""
     with ours("", allowed) as one, theirs("", allowed) as other:
         assert play(one, ANSWERS) == play(other, ANSWERS)
 
 
 @pytest.mark.req("PRO-AUT-006")
 @pytest.mark.parametrize("allowed", [(), ("APP",)])
-def test_the_same_users_are_asked_about(allowed: tuple[str, ...]) -> None:
-    """Configured users are asked about, unless they are exempt or in an account that is not among the listed ones."""
+def test_same_users_bypass_the_callout_as_in_nats_server(allowed: tuple[str, ...]) -> None:
+    """Configured users go through the callout unless they are exempt or their account is not listed."""
     seen = []
     for manner in (ours, theirs):
         with manner("", allowed) as site:
@@ -239,8 +239,8 @@ GUESTS: Final[list[Body]] = [
 @pytest.mark.req("PRO-AUT-006")
 @pytest.mark.parametrize("claims", GUESTS)
 @OBEYED
-def test_guests_may_do_the_same(claims: Body) -> None:
-    """Whom the service lets in has the limits that it claims, and hears no login of others in the service's account."""
+def test_callout_users_get_the_same_limits_and_permissions(claims: Body) -> None:
+    """A callout user has the limits in its JWT, and cannot see other logins even in the service's account."""
     seen = []
     for manner in (ours, theirs):
         with manner("", ()) as site:
@@ -260,8 +260,8 @@ def test_guests_may_do_the_same(claims: Body) -> None:
 
 
 @pytest.mark.req("PRO-AUT-006")
-def test_sealed_answers_count_alike() -> None:
-    """With a key of the service requests are sealed; answers may be, and those that do not open refuse."""
+def test_encrypted_callouts_match_nats_server() -> None:
+    """With an xkey, requests are encrypted and responses may be. An undecryptable response rejects the client."""
 
     def sealed(request: Body) -> bytes:
         return SERVICE.seal(respond(request, jwt=user(request)), request["nats"]["server_id"]["xkey"])
@@ -287,8 +287,8 @@ def test_sealed_answers_count_alike() -> None:
         connect(jwt="a.b.c"),
     ],
 )
-def test_requests_say_the_same(line: bytes) -> None:
-    """A request tells the same of the same client, in members of the same names and order."""
+def test_callout_request_matches_nats_server(line: bytes) -> None:
+    """The request for the same client has the same fields, in the same order and with the same values."""
     seen = []
     for manner in (ours, theirs):
         with manner("", ()) as site:
@@ -316,10 +316,10 @@ RELOADS: Final[list[tuple[str, str, str, bool]]] = [
 @pytest.mark.parametrize("kind", [FollowingServer, RealServer])
 @pytest.mark.parametrize(("before", "after", "said", "stays"), RELOADS)
 @OBEYED
-def test_a_reload_ends_those_whom_the_service_let_in(
+def test_reload_closes_callout_users_only_if_logins_change(
     kind: type[FollowingServer | RealServer], before: str, after: str, said: str, *, stays: bool
 ) -> None:
-    """They are closed without a word where configured logins change, and stay otherwise, as the service itself does."""
+    """Callout users are closed silently if the configured logins change. The service itself stays connected."""
     text = config("", ())
     with kind(config=text, jetstream=False) as server:
         service, client = Real(server.port), Real(server.port)

@@ -1,4 +1,4 @@
-"""Which user a certificate names: the real server takes the same certificate for the same user (PRO-AUT-005)."""
+"""refjs and nats-server map the same certificate to the same user (PRO-AUT-005)."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def _authority(tmp_path_factory: pytest.TempPathFactory) -> Authority:
 
 @pytest.fixture(scope="module", name="servers")
 def _servers(authority: Authority) -> Iterator[tuple[Address, Address]]:
-    """The addresses of the real server and of ours, which know the same users."""
+    """The addresses of nats-server and refjs, which have the same users."""
     server = authority.server()
     users = ", ".join(f'{{user: "{each}"}}' for each in USERS)
     config = f"""tls {{ cert_file: "{server.cert_file}", key_file: "{server.key_file}", ca_file: "{authority.ca_file}"
@@ -85,7 +85,7 @@ def _servers(authority: Authority) -> Iterator[tuple[Address, Address]]:
 
 
 def known_as(authority: Authority, address: Address, pair: Pair, connect: bytes) -> bytes:
-    """Return who the server says the client is, or how it refuses it."""
+    """Return the user that the server reports for the client, or the server's error."""
     context = ssl.create_default_context(cafile=authority.ca_file)
     context.load_cert_chain(pair.cert_file, pair.key_file)
     with socket.create_connection(address, TIMEOUT_SECONDS) as plain:
@@ -102,8 +102,10 @@ def known_as(authority: Authority, address: Address, pair: Pair, connect: bytes)
 @pytest.mark.peer
 @pytest.mark.req("PRO-AUT-005")
 @pytest.mark.parametrize("make", [pytest.param(make, id=name) for name, make in CLIENTS.items()])
-def test_a_certificate_names_the_same_user(authority: Authority, servers: tuple[Address, Address], make: Maker) -> None:
-    """A certificate leads to the user that it leads to on the real server, whatever CONNECT says, or to none."""
+def test_certificate_maps_to_the_same_user_as_in_nats_server(
+    authority: Authority, servers: tuple[Address, Address], make: Maker
+) -> None:
+    """A certificate maps to the same user as in nats-server, or to none, whatever CONNECT contains."""
     pair = make(authority)
     for connect in (b'CONNECT {"verbose":false}\r\n', b'CONNECT {"verbose":false,"user":"CN=ann","pass":"x"}\r\n'):
         real, ours = (known_as(authority, address, pair, connect) for address in servers)

@@ -1,4 +1,4 @@
-"""Requests about claims: refjs and the real server answer alike, and do the same to those who are connected."""
+"""Claims requests: refjs and nats-server give the same responses and treat connected clients the same."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ _SERVER = re.compile(rb'"server":\{.*?"time":"[^"]*"\}')
 
 
 class Site:
-    """An operator with a system account and two more, kept in a store of ``kind``."""
+    """An operator with a system account and two other accounts, stored in a resolver of type ``kind``."""
 
     def __init__(self, kind: ResolverKind, tmp_path: Path, **resolver: object) -> None:
         self.operator, self.system, self.a, self.b = operator_key(), account_key(), account_key(), account_key()
@@ -56,7 +56,7 @@ class Site:
 
     @property
     def config(self) -> str:
-        """The configuration of the real server."""
+        """The configuration for nats-server."""
         preload = "\n".join(f"{account}: {text}" for account, text in self.tokens.items())
         extra = "".join(f", {name}: {json.dumps(value)}" for name, value in self.resolver.items())
         files = f'{{ type: {self.kind.value}, dir: "{self.theirs}"{extra} }}'
@@ -67,7 +67,7 @@ class Site:
             resolver_preload {{ {preload} }}"""
 
     def serve(self) -> VirtualServer:
-        """Start our server."""
+        """Start refjs."""
         preload = tuple(self.tokens.items())
         store: ClaimStore = MemoryClaims(preload)
         if self.kind is not ResolverKind.MEMORY:
@@ -99,20 +99,20 @@ class Console:
         self.system.exchange(b"SUB in 1\r\n")
 
     def login(self, account: Key, user: Key, text: str = "") -> End:
-        """Let a user connect."""
+        """Connect a user."""
         end = next(self._ends)
         self._open.append(end)
         end.exchange(shows(text or user_token(user, account), user)(end.nonce))
         return end
 
     def close(self) -> None:
-        """Hang up."""
+        """Close all connections."""
         for end in self._open:
             if isinstance(end, Real):
                 end.close()
 
     def request(self, subject: str, body: str = "", answers: int = 1) -> list[bytes]:
-        """Return the answers to a request, without what tells servers and times apart; none in 503 is one."""
+        """Return the responses to a request, with server identities and times masked. A 503 counts as a response."""
         data = body.encode()
         received = self.system.ask(b"PUB %b in %d\r\n%b\r\n" % (subject.encode(), len(data), data))
         while received.count(b"MSG in 1 ") < answers:
@@ -122,7 +122,7 @@ class Console:
 
 
 def consoles(site: Site) -> Iterator[Console]:
-    """Return the views of our server, and of the real one."""
+    """Yield a console for refjs, then one for nats-server."""
     server = site.serve()
     yield Console(site, (Virtual(server.connect()) for _ in range(100)))
     with RealServer(config=site.config, jetstream=False) as real:
@@ -134,7 +134,7 @@ def consoles(site: Site) -> Iterator[Console]:
 
 
 def answers(site: Site, requests: list[tuple[str, str, int]]) -> list[list[list[bytes]]]:
-    """Return what either server answers to ``requests``."""
+    """Return each server's responses to ``requests``."""
     return [[console.request(*each) for each in requests] for console in consoles(site)]
 
 
@@ -144,8 +144,8 @@ def generic(operator: Key, subject: str, **body: object) -> str:
 
 
 @pytest.mark.req("EVT-REQ-006", "CFG-TOP-008")
-def test_a_complete_store_answers_for_every_account(tmp_path: Path) -> None:
-    """Tokens are looked up, kept, listed and packed, up to the limit, and refused with the reason."""
+def test_full_resolver_answers_claims_requests_like_nats_server(tmp_path: Path) -> None:
+    """JWTs are looked up, stored up to the limit, listed and packed. A rejection gives its reason."""
     site = Site(ResolverKind.FULL, tmp_path, limit=3)
     a, b, other = site.a.public, site.b.public, operator_key()
     update = "$SYS.REQ.CLAIMS.UPDATE"
@@ -165,7 +165,7 @@ def test_a_complete_store_answers_for_every_account(tmp_path: Path) -> None:
         ("$SYS.REQ.CLAIMS.DELETE", generic(site.operator, site.operator.public, accounts=[a]), 1),
     ]
     ours, theirs = answers(site, requests)
-    # of the packed tokens the order is not promised, and a new account's key is not the same in both
+    # The order of packed JWTs is undefined, and a new account has a different key on each server.
     assert [sorted(each) for each in ours] == [sorted(each) for each in theirs]
     files = [sorted(path.name for path in position.glob("*.jwt")) for position in (site.ours, site.theirs)]
     assert files[0] == files[1] == sorted(f"{key.public}.jwt" for key in (site.system, site.a, site.b))
@@ -173,8 +173,8 @@ def test_a_complete_store_answers_for_every_account(tmp_path: Path) -> None:
 
 @pytest.mark.req("EVT-REQ-006")
 @pytest.mark.parametrize("hard", [False, True])
-def test_an_operator_deletes_accounts(tmp_path: Path, *, hard: bool) -> None:
-    """A trusted operator, about itself and by well-formed accounts, deletes; the system account stays."""
+def test_account_deletion_requests_match_nats_server(tmp_path: Path, *, hard: bool) -> None:
+    """A deletion must be self-signed by a trusted operator and list valid accounts. The system account stays."""
     site = Site(ResolverKind.FULL, tmp_path, allow_delete=True, hard_delete=hard)
     operator, a, unknown = site.operator, site.a.public, operator_key()
     requests = [
@@ -201,8 +201,8 @@ def test_an_operator_deletes_accounts(tmp_path: Path, *, hard: bool) -> None:
 
 @pytest.mark.req("EVT-REQ-006", "CFG-TOP-008")
 @pytest.mark.parametrize("kind", [ResolverKind.MEMORY, ResolverKind.CACHE])
-def test_other_stores_answer_for_less(kind: ResolverKind, tmp_path: Path) -> None:
-    """Memory takes claims of accounts in use alone; a cache lists what it has; neither is asked by others."""
+def test_memory_and_cache_resolvers_answer_like_nats_server(kind: ResolverKind, tmp_path: Path) -> None:
+    """A memory resolver updates only accounts in use, and a cache lists its JWTs. Neither serves other servers."""
     site = Site(kind, tmp_path)
     a, b = site.a.public, site.b.public
     requests = [
@@ -219,8 +219,8 @@ def test_other_stores_answer_for_less(kind: ResolverKind, tmp_path: Path) -> Non
 
 @pytest.mark.req("PRO-AUT-015", "EVT-REQ-006")
 @pytest.mark.parametrize("kind", [ResolverKind.MEMORY, ResolverKind.FULL])
-def test_new_claims_hold_at_once(kind: ResolverKind, tmp_path: Path) -> None:
-    """Users who are revoked, or whose signing key is gone or changed, go; claims that do not hold change nothing."""
+def test_account_update_disconnects_users_like_nats_server(kind: ResolverKind, tmp_path: Path) -> None:
+    """Users are closed if they are revoked or their signing key is removed or changed. Invalid claims are ignored."""
     site = Site(kind, tmp_path)
     plain, scoped = account_key(), account_key()
 
@@ -261,8 +261,8 @@ def test_new_claims_hold_at_once(kind: ResolverKind, tmp_path: Path) -> None:
 
 
 @pytest.mark.req("PRO-AUT-015")
-def test_users_of_a_deleted_account_go(tmp_path: Path) -> None:
-    """When an account is deleted its connections end, and nobody gets in any more."""
+def test_deleting_an_account_disconnects_its_users(tmp_path: Path) -> None:
+    """Deleting an account closes its connections and prevents new logins."""
     site = Site(ResolverKind.FULL, tmp_path, allow_delete=True)
     seen = []
     for console in consoles(site):

@@ -1,4 +1,4 @@
-"""Operator mode: refjs and the real server believe the same claims, and make the same of them."""
+"""Operator mode: refjs and nats-server trust the same claims and apply them in the same way."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from tests.differential.layouts.pool import Servers
 
 CASES = [(build, build()) for build in operator_cases.BUILDERS]
 SINCE = {"activation tokens": "2.15.3"}
-"""The releases that began to log what a case shows."""
+"""The first release that logs the lines of each case."""
 ALL = [
     pytest.param(
         build,
@@ -27,14 +27,14 @@ ALL = [
 @pytest.mark.layouts("standalone", "cluster")
 @pytest.mark.parametrize("build", ALL)
 def test_the_real_server_believes_the_same(servers: Servers, build: Callable[[], Script]) -> None:
-    """Under the same claims the same clients get the same answers, and the operator reads the same lines."""
+    """With the same claims, the same clients get the same responses and the logs have the same lines."""
     ours, theirs = on_both(servers, lambda: _timely(build))
     assert ours.received == theirs.received
     assert ours.log == theirs.log
 
 
 def _timely(build: Callable[[], Script]) -> Script:
-    """Return a script that begins with a second where it waits: claims end at full seconds."""
+    """Return the script, built at the start of a second if it has waits, because claims expire on whole seconds."""
     script = build()
     if any(isinstance(step, Wait) for step in script.steps):
         time.sleep(1 - time.time() % 1)

@@ -1,4 +1,4 @@
-"""Random accounts that share, on both servers: whatever is published reaches the same, as the same."""
+"""With random exports and imports, both servers deliver each message to the same clients on the same subjects."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def test_random_accounts(
     subscribed: list[tuple[str, str]],
     published: list[tuple[str, str, str]],
 ) -> None:
-    """Random accounts deliver random messages alike; what cycles nats-server sees is up to chance (PRO-ACC-013)."""
+    """Random accounts deliver random messages alike. nats-server detects cycles only by chance (PRO-ACC-013)."""
     assume(any(config.stream_imports or config.service_imports for config in security.accounts))
     assume(not any(_serves_itself(config) for config in security.accounts))
     accounts = [
@@ -63,7 +63,7 @@ def test_random_accounts(
 
 
 def _serves_itself(config: AccountConfig) -> bool:
-    """Tell whether an account imports both streams and services of its own: docs/divergences.md."""
+    """Return whether an account imports both streams and services from itself (docs/divergences.md)."""
     return all(
         any(each.account == config.name for each in imports)
         for imports in (config.stream_imports, config.service_imports)

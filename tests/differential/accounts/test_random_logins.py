@@ -1,4 +1,4 @@
-"""Random CONNECTs under every kind of configuration: refjs lets in, refuses and logs what the real server does."""
+"""Random CONNECTs under every kind of configuration are admitted, rejected and logged as in nats-server."""
 
 from __future__ import annotations
 
@@ -69,7 +69,7 @@ _SAID: Final[dict[str, tuple[float, tuple[str | int | bool, ...]]]] = {
     "verbose": (1, (False, False, False, True)),
     "pedantic": (1, (False, False, True)),
 }
-"""What a CONNECT may say, and how often it does."""
+"""The fields of a CONNECT, each with its probability and possible values."""
 
 _THEN: Final = (
     b"", b"PING\r\n", pub(b"x"), pub(b"y"), b"SUB x 1\r\n" + pub(b"x"), b"SUB q _sys_ 1\r\n",
@@ -77,7 +77,7 @@ _THEN: Final = (
 
 
 def line(random: Random) -> Line:
-    """Return a CONNECT, signed by somebody or nobody, and something after it."""
+    """Return a CONNECT, signed by one of the keys or unsigned, followed by further data."""
     given = {key: random.choice(values) for key, (often, values) in _SAID.items() if random.random() < often}
     signer = random.choice((KEY, OTHER_KEY, None))
     then = random.choice(_THEN)
@@ -90,7 +90,7 @@ def line(random: Random) -> Line:
 
 
 def steps(random: Random) -> tuple[Step, ...]:
-    """Return clients that try once, or now and then twice."""
+    """Return steps for clients that send one CONNECT, or occasionally two."""
     found: list[Step] = []
     for number in range(40):
         found.append(Say(f"client {number}", line(random)))
@@ -106,7 +106,7 @@ def steps(random: Random) -> tuple[Step, ...]:
 @pytest.mark.layouts(alternate=True)
 @pytest.mark.parametrize("name", CONFIGS)
 def test_random_logins(servers: Servers, name: str) -> None:
-    """Whatever they say, clients get the same from both servers, and both operators read the same."""
+    """For any CONNECT, both servers send the same response and write the same log lines."""
     config, security = CONFIGS[name]
     script = Script(name, config, options(security), steps(Random(name)), ())
     ours, theirs = on_both(servers, lambda: script)

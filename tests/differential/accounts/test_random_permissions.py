@@ -1,4 +1,4 @@
-"""Random permissions and random clients under them: refjs allows, refuses and delivers what the real server does."""
+"""With random permissions and random clients, refjs allows, rejects and delivers the same as nats-server."""
 
 from __future__ import annotations
 
@@ -30,13 +30,13 @@ def pattern(random: Random) -> str:
 
 
 def entry(random: Random) -> str:
-    """Return a subject of a list about subscribing, now and then with a queue."""
+    """Return an entry of a subscribe permission, occasionally with a queue group."""
     queue = f" {random.choice(QUEUES)}" if random.random() < 0.3 else ""
     return pattern(random) + queue
 
 
 def rule(random: Random, *, queues: bool) -> SubjectRule:
-    """Return a random list of what is allowed and denied."""
+    """Return a random rule with allowed and denied subjects."""
     make = entry if queues else pattern
     allow = tuple(make(random) for _ in range(random.randint(0, 3)))
     deny = tuple(make(random) for _ in range(random.choice((0, 0, 1, 2))))
@@ -50,7 +50,7 @@ def permissions(random: Random) -> Permissions:
 
 
 def as_text(users: tuple[UserConfig, ...]) -> str:
-    """Return the users as a configuration file has them."""
+    """Return the users in configuration file syntax."""
     lines = []
     for user in users:
         given = user.permissions
@@ -66,17 +66,17 @@ def as_text(users: tuple[UserConfig, ...]) -> str:
 
 
 def subject(random: Random) -> bytes:
-    """Return a subject to publish on, now and then one that is odd."""
+    """Return a subject to publish on, which is occasionally unusual."""
     words = (*WORDS, *WORDS, *WORDS, "*", "")
     return ".".join(random.choice(words) for _ in range(random.randint(1, 3))).encode() or b"a"
 
 
 def step(random: Random, number: int) -> Step:
-    """Return something that somebody does."""
+    """Return a random action of a random user."""
     name = f"u{random.randrange(USERS_COUNT)}"
     kind = random.random()
     if kind < 0.3:
-        queue = f" {random.choice('qr')}.{number}" if random.random() < 0.4 else ""  # alone: nobody is to be chosen
+        queue = f" {random.choice('qr')}.{number}" if random.random() < 0.4 else ""  # One member per group.
         wanted = pattern(random) if random.random() < 0.9 else "a..b"
         return Say(name, f"SUB {wanted}{queue} {number}\r\n".encode())
     if kind < 0.4:
@@ -99,7 +99,7 @@ def script(seed: int) -> Script:
 @pytest.mark.layouts(alternate=True)
 @pytest.mark.parametrize("seed", range(8))
 def test_random_users_under_random_permissions(servers: Servers, seed: int) -> None:
-    """Whatever they may and whatever they try, everybody gets the same from both servers."""
+    """For any permissions and operations, every client receives the same from both servers."""
     played = script(seed)
     ours, theirs = on_both(servers, lambda: played)
     assert ours.received == theirs.received

@@ -1,4 +1,4 @@
-"""Who gets in, and who may do what: refjs and the real server give every client the same, byte for byte."""
+"""Authentication and authorization: every client receives the same bytes from refjs and from nats-server."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ ALL = [
 @pytest.mark.peer
 @pytest.mark.parametrize("script", ALL)
 def test_the_real_server_treats_everybody_the_same(servers: Servers, script: Script) -> None:
-    """Under the same configuration the same clients get the same answers, and the operator reads the same lines."""
+    """With the same configuration, the same clients get the same responses and the logs have the same lines."""
     ours, theirs = on_both(servers, lambda: script)
     assert ours.received == theirs.received
     assert ours.log == theirs.log

@@ -1,4 +1,4 @@
-"""The two accounts that share in ``docs/security.md``, used by an official client: the same on both servers."""
+"""An official client sees the same on both servers with the two sharing accounts of ``docs/security.md``."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _SECONDS: Final = 30
 
 
 async def _use(server: Deployment) -> list[object]:
-    """Return what an application of two accounts sees."""
+    """Return the observations of an application that uses both accounts."""
     seen: list[object] = []
     orders = await nats.connect(server.url, user="orders", password="secret")
     web = await nats.connect(server.url, user="web", password="secret")

@@ -1,4 +1,4 @@
-"""Exports and imports that cannot be: the released server and refjs refuse them in the same words."""
+"""refjs and nats-server reject invalid exports and imports with the same messages."""
 
 from __future__ import annotations
 
@@ -113,7 +113,7 @@ _NO_CYCLES = [
 
 
 def _refused(accounts: tuple[AccountConfig, ...]) -> list[str]:
-    """Return what the released server says to these accounts."""
+    """Return the errors that nats-server reports for these accounts."""
     text = config_text(SecurityConfig(accounts=accounts))
     try:
         with RealServer(config=text, jetstream=False):
@@ -124,15 +124,15 @@ def _refused(accounts: tuple[AccountConfig, ...]) -> list[str]:
 
 @pytest.mark.req("PRO-ACC-002", "PRO-ACC-013", "CFG-TOP-006")
 @pytest.mark.parametrize("accounts", [*_STREAMS, *_SERVICES])
-def test_faults(accounts: tuple[AccountConfig, ...]) -> None:
-    """What is wrong with an export or import is said as nats-server says it; what it accepts is accepted."""
+def test_invalid_exports_and_imports_get_nats_servers_errors(accounts: tuple[AccountConfig, ...]) -> None:
+    """An invalid export or import gets nats-server's error message, and a valid one is accepted."""
     assert find_sharing_faults(accounts) == _refused(accounts)
 
 
 @pytest.mark.req("PRO-ACC-013")
 @pytest.mark.parametrize("accounts", _CYCLES)
-def test_cycles(accounts: tuple[AccountConfig, ...]) -> None:
-    """Imports that lead back to where they came from are refused; nats-server names one of them."""
+def test_import_cycles_are_rejected(accounts: tuple[AccountConfig, ...]) -> None:
+    """Imports that form a cycle are rejected. nats-server names one of the imports."""
     theirs = _refused(accounts)
 
     assert theirs
@@ -141,13 +141,13 @@ def test_cycles(accounts: tuple[AccountConfig, ...]) -> None:
 
 @pytest.mark.req("PRO-ACC-013")
 @pytest.mark.parametrize("accounts", _NO_CYCLES)
-def test_no_cycles(accounts: tuple[AccountConfig, ...]) -> None:
-    """Accounts may import from each other, and from themselves, where nothing goes round."""
+def test_mutual_imports_without_a_cycle_are_accepted(accounts: tuple[AccountConfig, ...]) -> None:
+    """Accounts may import from each other and from themselves if the imports form no cycle."""
     assert find_sharing_faults(accounts) == _refused(accounts) == []
 
 
 @pytest.mark.req("PRO-ACC-013")
-def test_a_stream_is_imported_once() -> None:
+def test_duplicate_stream_import_is_handled_like_nats_server() -> None:
     """The same stream of the same account cannot be imported twice under two names."""
     imports = (StreamImport("A", "foo.a"), StreamImport("A", "foo.a", to="z"))
     exporter = _exporting(streams=(StreamExport("foo.>"),))

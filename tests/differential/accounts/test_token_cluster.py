@@ -16,8 +16,8 @@ UPDATE = "$SYS.REQ.CLAIMS.UPDATE"
 
 @pytest.mark.req("PRO-AUT-021")
 @BOTH
-def test_a_server_that_was_down_catches_up(kind: Kind) -> None:
-    """It admits the account that was added, and refuses those that were closed and deleted."""
+def test_restarted_server_catches_up_on_account_changes(kind: Kind) -> None:
+    """The restarted server admits the account that was added, and rejects those that were closed and deleted."""
     realm = Realm()
     closed, deleted, added = realm.account(), realm.account(), account_key()
     with TokenCluster(kind, realm.config(FULL)) as cluster:
@@ -39,7 +39,7 @@ def test_a_server_that_was_down_catches_up(kind: Kind) -> None:
 
 @pytest.mark.req("CLU-ACC-001", "CLU-ACC-002", "CLU-ACC-003")
 @BOTH
-def test_limits_apply_to_the_whole_cluster(kind: Kind) -> None:
+def test_account_limits_apply_to_the_whole_cluster(kind: Kind) -> None:
     """Connections and stored bytes on one server count on the others, and every replica reserves space."""
     realm = Realm()
     account = realm.account({"conn": 2, "disk_storage": 3_000})

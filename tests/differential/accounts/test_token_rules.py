@@ -177,7 +177,7 @@ def test_a_reload_replaces_the_operator_jwt(resolver: str) -> None:
 
 @pytest.mark.req("PRO-AUT-020")
 @pytest.mark.slow
-def test_an_expired_operator_admits_nobody() -> None:
+def test_expired_operator_rejects_new_logins() -> None:
     """Open connections stay, and a reload of a renewed operator JWT ends the outage."""
 
     def scenario(kind: Kind) -> list[Any]:
@@ -222,7 +222,7 @@ def test_allowed_algorithms_exclude_version_1_jwts() -> None:
 
 @pytest.mark.req("PRO-AUT-015")
 @pytest.mark.long
-def test_new_claims_change_open_connections() -> None:
+def test_account_update_applies_to_open_connections() -> None:
     """Default permissions, payload and subscription limits, and the ban on bearer tokens apply at once."""
 
     def scenario(kind: Kind) -> list[Any]:
@@ -281,7 +281,7 @@ def shown(system: Session) -> dict[str, object]:
 
 @pytest.mark.req("PRO-AUT-006", "PRO-AUT-008")
 @pytest.mark.long
-def test_callout_users_have_tags_and_depend_on_the_servers_tags() -> None:
+def test_callout_user_tags_are_shown_and_server_tag_reload_closes_users() -> None:
     """Monitoring shows the returned tags, and a reload of the server's tags closes the users."""
     issuer = account_key()
     base = f"""
@@ -319,7 +319,7 @@ def test_callout_users_have_tags_and_depend_on_the_servers_tags() -> None:
 
 @pytest.mark.req("PRO-AUT-006", "PRO-AUT-015")
 @pytest.mark.slow
-def test_an_account_update_reaches_callout_users() -> None:
+def test_account_update_can_disconnect_callout_users() -> None:
     """In operator mode, a revocation, a removed signing key and a reload each close the users of a callout."""
     realm, signer, key = Realm(), account_key(), user_key()
     keys = [signer.public]

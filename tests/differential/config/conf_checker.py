@@ -1,4 +1,4 @@
-"""The real server as a judge of configuration texts: ``nats-server -t -c``."""
+"""Checks configuration files with ``nats-server -t -c``."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _VALID: Final = "is valid ("
 
 
 def real_verdict(path: Path, environment: Mapping[str, str] | None = None) -> str:
-    """Return what ``nats-server -t`` says about a file: ``sha256:...`` or the complaint."""
+    """Return the result of ``nats-server -t`` for a file: ``sha256:...`` or the error."""
     binary = find_nats_server()
     assert binary is not None
     ran = subprocess.run(
@@ -33,7 +33,7 @@ def real_verdict(path: Path, environment: Mapping[str, str] | None = None) -> st
 
 
 def our_parse(path: Path, environment: Mapping[str, str] | None = None) -> str:
-    """Return what our parser says about a file: ``sha256:...`` or the complaint."""
+    """Return the result of the refjs parser for a file: ``sha256:...`` or the error."""
     try:
         values = parse_file(path.name, environment or {})
     except ConfigError as error:

@@ -1,4 +1,4 @@
-"""Configurations that break rules, alone and several at once: what clients may send for streams and consumers."""
+"""Stream and consumer configurations that clients may send, which break one rule or several at once."""
 
 from __future__ import annotations
 
@@ -98,7 +98,7 @@ CONSUMER_FIELDS: Final[dict[str, list[Json]]] = {
 
 
 def singles(fields: dict[str, list[Json]]) -> list[dict[str, Json]]:
-    """Return every value of every field, alone."""
+    """Return a configuration for each single value of each field."""
     return [{name: value} for name, values in fields.items() for value in values]
 
 

@@ -1,4 +1,4 @@
-"""Subjects with a token that stands for an account: both servers put in the same, and refuse the same."""
+"""Both servers expand the account hash functions in subjects identically, and reject the same uses."""
 
 from __future__ import annotations
 
@@ -73,8 +73,10 @@ OF_HUB: Final = "LNj1UmbN"
 
 
 @pytest.mark.parametrize("place", PLACES)
-def test_the_same_places_have_them(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, place: str) -> None:
-    """Each function is taken, or refused in the same words, wherever a subject stands."""
+def test_account_hash_functions_are_allowed_in_the_same_settings(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, place: str
+) -> None:
+    """In every setting that holds a subject, each function is accepted or is rejected with the same message."""
     monkeypatch.chdir(tmp_path)
     path = tmp_path / "t.conf"
     for function in FUNCTIONS:
@@ -82,8 +84,8 @@ def test_the_same_places_have_them(tmp_path: Path, monkeypatch: pytest.MonkeyPat
         assert our_verdict(path) == real_verdict(path), function
 
 
-def test_accounts_have_the_same_tokens() -> None:
-    """Exports, imports and mappings of both servers are about the same subjects."""
+def test_account_hashes_expand_to_the_same_subjects() -> None:
+    """Exports, imports and mappings have the same subjects on both servers."""
     seen = []
     for kind in (RealServer, FollowingServer):
         with kind("-m", "-1", config=SHARED, jetstream=False) as server:
@@ -94,8 +96,8 @@ def test_accounts_have_the_same_tokens() -> None:
 
 
 @pytest.mark.parametrize("kind", [RealServer, FollowingServer])
-def test_a_leaf_node_keeps_them_back(kind: type[ServerProcess]) -> None:
-    """What is not to leave is named by the account on either side."""
+def test_leaf_deny_lists_expand_account_hashes(kind: type[ServerProcess]) -> None:
+    """A subject that must not cross the link can contain the hash of the account on either side."""
     with RealServer(config=HUB, jetstream=False) as hub:
         found = re.search(r"leafnode connections on \S*:(\d+)", hub.log)
         assert found is not None
@@ -107,7 +109,7 @@ def test_a_leaf_node_keeps_them_back(kind: type[ServerProcess]) -> None:
             kept, passed = (f"e.{OF_LOC}", f"f.{OF_HUB}"), (f"e.{OF_HUB}", f"f.{OF_LOC}")
             tried = "".join([f"PUB {subject} 0\r\n\r\n" for subject in (*kept, *passed)]).encode()
             heard, deadline = "", time.monotonic() + 30
-            while passed[-1] not in heard:  # the leaf learns after a moment that there is a listener
+            while passed[-1] not in heard:  # The leaf needs a moment to learn of the subscriber.
                 assert time.monotonic() < deadline
                 sender.exchange(tried)
                 heard += listener.exchange(b"").decode()

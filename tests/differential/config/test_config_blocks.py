@@ -1,4 +1,4 @@
-"""Every key of a configuration takes and refuses the same values, in the same words, as with the released server."""
+"""Every configuration key accepts and rejects the same values as in nats-server, with the same messages."""
 
 from __future__ import annotations
 
@@ -26,17 +26,17 @@ _ANYWHERE: Final = re.compile(
     r"|Missing weight|Latency subject|Not a valid public nkey for an account|Duplicate (?:user|nkey))",
     re.MULTILINE,
 )
-"""Complaints for which nats-server takes the place of any field of the block."""
+"""Errors for which nats-server reports the location of an arbitrary field of the block."""
 
 _ONLY_AT_THE_START: Final = "error resolving system account: account missing"
 _ORDERS: Final = 20
-"""How often nats-server is asked again; one of two orders stays unseen once in a million times."""
+"""How often nats-server is retried. The chance of missing one of two orders is one in a million."""
 
 
 def shown(verdict: str) -> set[str]:
-    """Return the complaints, without what differs from run to run: addresses in memory, places of random fields.
+    """Return the errors without the parts that vary between runs: memory addresses and arbitrary field locations.
 
-    The text of a panic, which nats-server sometimes adds, is not asked for.
+    The text of a panic, which nats-server sometimes adds, is not compared.
     """
     verdict = _POINTERS.sub(lambda found: "[...]" if found[0].startswith("[") else "map[...]", verdict)
     verdict = _ANYWHERE.sub("", _FORMATTED.sub(r"\1", verdict))
@@ -46,9 +46,9 @@ def shown(verdict: str) -> set[str]:
 
 
 def real_complaints(path: Path, ours: set[str]) -> set[str]:
-    """Return what nats-server complains of: ``ours``, if it says that in one of its orders, else its last words.
+    """Return the errors of nats-server: ``ours`` if any attempt gives them, and otherwise the last attempt's.
 
-    It walks its maps in no order, so that of two places of the same mistake it names either.
+    nats-server iterates over maps in random order, so it may report either location of a repeated mistake.
     """
     real = shown(real_verdict(path))
     for _ in range(_ORDERS):
@@ -59,7 +59,7 @@ def real_complaints(path: Path, ours: set[str]) -> set[str]:
 
 
 def our_verdict(path: Path, *, together: bool = False) -> str:
-    """Return what we say about a file; ``together``: and of what does not fit together, as ``-t`` since 2.15.3."""
+    """Return the result of refjs for a file. ``together`` also checks for conflicts, as ``-t`` does since 2.15.3."""
     try:
         options = read_config(path.name)
         if together and not options.config_warnings:
@@ -89,9 +89,11 @@ def texts(frame: str) -> Iterator[str]:
 @pytest.mark.req("CFG-TOP-009", "CFG-TOP-010", "CFG-JS-001", "CFG-JS-002", "CFG-JS-003", "CFG-CLS-001")
 @pytest.mark.req("CFG-LEAF-001", "CFG-WS-001")
 @pytest.mark.parametrize("frame", [*BLOCKS, *MORE])
-@pytest.mark.peer("2.15.4")  # which has new keys and values
-def test_every_key(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, frame: str) -> None:
-    """Each value of each key is taken by both, or refused by both in the same words, or named as not supported."""
+@pytest.mark.peer("2.15.4")  # This release has new keys and values.
+def test_every_key_accepts_the_same_values_as_nats_server(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, frame: str
+) -> None:
+    """Both servers accept each value or reject it with the same message, unless refjs reports it as unsupported."""
     monkeypatch.chdir(tmp_path)
     path = tmp_path / "t.conf"
     for text in texts(frame):
@@ -126,8 +128,8 @@ MISFITS: Final = [
 
 @pytest.mark.req("CFG-CLI-003", "CFG-TOP-002", "CFG-TOP-008", "CFG-WS-001", "CFG-JS-002", "CFG-JS-006", "CFG-LEAF-001")
 @pytest.mark.parametrize("text", MISFITS)
-def test_what_does_not_fit_together(tmp_path: Path, text: str) -> None:
-    """What is right by itself and wrong together is refused at the start."""
+def test_conflicting_settings_fail_startup_like_nats_server(tmp_path: Path, text: str) -> None:
+    """Settings that are valid separately but conflict with each other are rejected at startup."""
     path = tmp_path / "t.conf"
     path.write_text(text)
     digest = read_config(str(path)).config_digest
@@ -136,4 +138,4 @@ def test_what_does_not_fit_together(tmp_path: Path, text: str) -> None:
     with pytest.raises(ConfigError) as ours:
         check(read_config(str(path)))
     assert f"nats-server: {ours.value}" in str(refused.value)
-    assert real_verdict(path) in (digest, str(ours.value))  # the test of a file says so, too, since 2.15.3
+    assert real_verdict(path) in (digest, str(ours.value))  # Since 2.15.3, -t reports the conflict too.

@@ -1,4 +1,4 @@
-"""The grammar of configuration files: the same values, and the same complaints, as the released server."""
+"""The grammar of configuration files gives the same values and the same errors as in nats-server."""
 
 from __future__ import annotations
 
@@ -123,8 +123,10 @@ def _home(tmp_path: Path) -> Path:
     "CFG-CLI-003", "CFG-CLI-011", "CFG-GRM-001", "CFG-GRM-002", "CFG-GRM-003", "CFG-GRM-004", "CFG-GRM-005"
 )
 @pytest.mark.parametrize("text", GOOD)
-def test_good_texts_mean_the_same(home: Path, monkeypatch: pytest.MonkeyPatch, text: str) -> None:
-    """A good text has the same digest, hence the same values, on both."""
+def test_valid_config_has_the_same_digest_as_in_nats_server(
+    home: Path, monkeypatch: pytest.MonkeyPatch, text: str
+) -> None:
+    """A valid text has the same digest, and therefore the same values, on both servers."""
     monkeypatch.chdir(home)
     path = home / "t.conf"
     path.write_bytes(text.encode())
@@ -137,8 +139,10 @@ def test_good_texts_mean_the_same(home: Path, monkeypatch: pytest.MonkeyPatch, t
     "CFG-GRM-001", "CFG-GRM-002", "CFG-GRM-003", "CFG-GRM-004", "CFG-GRM-005", "CFG-GRM-009", "CFG-GRM-010"
 )
 @pytest.mark.parametrize("text", BAD)
-def test_bad_texts_are_refused_alike(home: Path, monkeypatch: pytest.MonkeyPatch, text: str) -> None:
-    """A broken text gets the same complaint from both, with the same line."""
+def test_invalid_config_gets_the_same_error_as_in_nats_server(
+    home: Path, monkeypatch: pytest.MonkeyPatch, text: str
+) -> None:
+    """An invalid text gets the same error, with the same line number, from both servers."""
     monkeypatch.chdir(home)
     path = home / "t.conf"
     path.write_bytes(text.encode())
@@ -165,8 +169,8 @@ FRAMES: Final = [
 @given(frame=st.sampled_from(FRAMES), pieces=st.lists(st.sampled_from(PIECES), max_size=8))
 @example(frame="{}", pieces=["k", " ", '"', "\\n", "\n", "1", "\\x41"])
 @pytest.mark.long
-def test_any_text(home: Path, frame: str, pieces: list[str]) -> None:
-    """Of any text, both say that it is broken, and why, or agree on what it means."""
+def test_random_text_is_parsed_like_nats_server(home: Path, frame: str, pieces: list[str]) -> None:
+    """For any text, both servers report the same syntax error or agree on the values."""
     path = home / "t.conf"
     path.write_bytes(frame.format("".join(pieces)).encode())
     with pytest.MonkeyPatch.context() as patch:
@@ -176,4 +180,4 @@ def test_any_text(home: Path, frame: str, pieces: list[str]) -> None:
     if real.startswith(("sha256:", *_COMPLAINTS_OF_THE_PARSER)) or real.endswith("is empty"):
         assert ours == real
     else:
-        assert ours.startswith("sha256:")  # the text is of the grammar, and its keys or values are wrong
+        assert ours.startswith("sha256:")  # The syntax is valid, but the keys or values are not.

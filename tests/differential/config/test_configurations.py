@@ -1,4 +1,4 @@
-"""Any configuration: refjs refuses it as the real server does, or makes the same of it."""
+"""refjs rejects or normalizes any stream or consumer configuration as nats-server does."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ SUFFIX: Final = "12345678"
 FEW: Final = settings(max_examples=60)
 
 STILL_REMOVING: Final = (500, 10049, "error creating store for stream")
-"""What the real server answers now and then while it still removes the files of the last stream of that name."""
+"""The error that nats-server sometimes returns while it is removing the files of a stream with the same name."""
 
 STREAMS: Final[list[Fields]] = [
     {},
@@ -45,13 +45,13 @@ FORMS: Final = [["CREATE", "A", "C"], ["CREATE", "A"], ["DURABLE", "CREATE", "A"
 
 @pytest.fixture(scope="module")
 def server() -> Iterator[Requester]:
-    """A connection to a real server."""
+    """A connection to nats-server."""
     with RealServer(jetstream=True) as process, Requester((process.host, process.port)) as requester:
         yield requester
 
 
 def shown(answer: Fields) -> Outcome:
-    """Return the error of a real answer, or its configuration; what ends a name by chance is always the same."""
+    """Return the error or the configuration in a nats-server response. A random name suffix is made constant."""
     config = answer.get("config")
     if isinstance(config, dict) and "sourcing" in config and "direct" in config and "name" in config:
         config["name"] = f"{str(config['name']).partition('-')[0]}-{SUFFIX}"
@@ -59,7 +59,7 @@ def shown(answer: Fields) -> Outcome:
 
 
 def outcome(of: StreamConfig | ConsumerConfig | ApiError) -> Outcome:
-    """Return our error, or our configuration, as ``shown`` returns theirs."""
+    """Return an error or a configuration of refjs in the same form as ``shown``."""
     if isinstance(of, ApiError):
         return of.status, of.code, of.text
     text = stream_config_json(of, followed()) if isinstance(of, StreamConfig) else consumer_config_json(of, followed())
@@ -68,7 +68,7 @@ def outcome(of: StreamConfig | ConsumerConfig | ApiError) -> Outcome:
 
 
 def our_stream(body: bytes, *, new: bool) -> StreamConfig | ApiError:
-    """Return what refjs makes of the body of CREATE (``new``) or UPDATE."""
+    """Return the result of refjs for the body of a CREATE (``new``) or UPDATE request."""
     request = decode_stream_config(body, followed())
     if isinstance(request, ApiError):
         return request
@@ -78,14 +78,14 @@ def our_stream(body: bytes, *, new: bool) -> StreamConfig | ApiError:
     config = refused or stream_config.with_defaults(request.config, followed(), pedantic=request.pedantic)
     if isinstance(config, ApiError):
         return config
-    alone = STREAM_REPLICAS_NOT_SUPPORTED if config.num_replicas > 1 else config  # as the API asks its logs
+    alone = STREAM_REPLICAS_NOT_SUPPORTED if config.num_replicas > 1 else config  # The API checks this too.
     return stream_config.check_name(config, "Z") or alone
 
 
 def our_consumer(
     body: bytes, stream: StreamConfig, form: list[str], known: ConsumerConfig | None = None
 ) -> ConsumerConfig | ApiError:
-    """Return what refjs makes of the body of a CREATE on the subject of ``form``."""
+    """Return the result of refjs for the body of a CREATE request on the subject of ``form``."""
     request = decode_consumer_create(body, followed())
     if isinstance(request, ApiError):
         return request
@@ -102,7 +102,7 @@ def our_consumer(
 
 
 def create_stream(server: Requester, fields: Fields) -> Outcome:
-    """Create Z on the real server, or learn why not."""
+    """Create the stream Z on nats-server, and return its configuration or the error."""
     server.ask("STREAM.DELETE.Z")
     found: Outcome = STILL_REMOVING
     while found == STILL_REMOVING:
@@ -137,24 +137,26 @@ CONSUMER_RULES: Final = pytest.mark.req(
 
 @STREAM_RULES
 @pytest.mark.parametrize("fields", singles(STREAM_FIELDS), ids=lambda fields: str(fields)[:60])
-def test_each_value_of_a_stream(server: Requester, fields: Fields) -> None:
-    """Each value of each field alone comes to the same end on both servers."""
+def test_each_stream_setting_is_validated_like_nats_server(server: Requester, fields: Fields) -> None:
+    """Each single value of each field has the same outcome on both servers."""
     judge_stream(server, fields)
 
 
 @STREAM_RULES
 @FEW
 @given(combinations(STREAM_FIELDS))
-def test_any_stream(server: Requester, fields: Fields) -> None:
-    """Of several broken rules both servers name the same; of a good configuration both make the same."""
+def test_random_stream_config_is_validated_like_nats_server(server: Requester, fields: Fields) -> None:
+    """Both servers report the same one of several errors, and normalize a valid configuration identically."""
     judge_stream(server, fields)
 
 
 @UPDATE_RULES
 @FEW
 @given(before=combinations(STREAM_FIELDS, 3), after=combinations(STREAM_FIELDS, 3), keep=st.booleans())
-def test_any_stream_update(server: Requester, before: Fields, after: Fields, *, keep: bool) -> None:
-    """An update replaces everything or is refused for the same reason."""
+def test_random_stream_update_is_validated_like_nats_server(
+    server: Requester, before: Fields, after: Fields, *, keep: bool
+) -> None:
+    """An update replaces the whole configuration, or both servers reject it for the same reason."""
     if isinstance(create_stream(server, before), tuple):
         return
     new = {**before, **after} if keep else after
@@ -169,7 +171,7 @@ def test_any_stream_update(server: Requester, before: Fields, after: Fields, *, 
 @UPDATE_RULES
 @pytest.mark.parametrize("change", [{}, {"sealed": False}, {"sealed": True, "max_age": 10**9}, {"deny_purge": False}])
 def test_a_sealed_stream_stays_sealed(server: Requester, change: Fields) -> None:
-    """Sealing forces what it forces, and nothing undoes it."""
+    """Sealing forces the same settings on both servers, and no update can undo it."""
     create_stream(server, {"max_age": 10**9})
     start = our_stream(b'{"name":"Z","max_age":1000000000}', new=True)
     seal = our_stream(b'{"name":"Z","sealed":true}', new=False)
@@ -185,7 +187,7 @@ def test_a_sealed_stream_stays_sealed(server: Requester, change: Fields) -> None
 
 
 def stream_of_consumers(server: Requester, fields: Fields) -> StreamConfig:
-    """Create the stream A on the real server, and return what refjs makes of it."""
+    """Create the stream A on nats-server, and return the configuration that refjs derives for it."""
     body: Json = {"name": "A", "subjects": ["a.>"], **fields}
     server.ask("STREAM.DELETE.A")
     error: Outcome = STILL_REMOVING
@@ -213,8 +215,10 @@ def judge_consumer(server: Requester, stream: StreamConfig, form: list[str], bod
 @CONSUMER_RULES
 @pytest.mark.parametrize("pedantic", [False, True])
 @pytest.mark.parametrize("stream_fields", STREAMS)
-def test_each_value_of_a_consumer(server: Requester, stream_fields: Fields, *, pedantic: bool) -> None:
-    """Each value of each field alone comes to the same end, on each kind of stream."""
+def test_each_consumer_setting_is_validated_like_nats_server(
+    server: Requester, stream_fields: Fields, *, pedantic: bool
+) -> None:
+    """Each single value of each field has the same outcome on both servers, for each kind of stream."""
     stream = stream_of_consumers(server, stream_fields)
     for fields in singles(CONSUMER_FIELDS):
         for ack in ("none", "explicit"):
@@ -224,8 +228,8 @@ def test_each_value_of_a_consumer(server: Requester, stream_fields: Fields, *, p
 
 @CONSUMER_RULES
 @pytest.mark.parametrize("stream_fields", STREAMS)
-def test_any_consumer(server: Requester, stream_fields: Fields) -> None:
-    """Of several broken rules both servers name the same; of a good configuration both make the same."""
+def test_random_consumer_config_is_validated_like_nats_server(server: Requester, stream_fields: Fields) -> None:
+    """Both servers report the same one of several errors, and normalize a valid configuration identically."""
     stream = stream_of_consumers(server, stream_fields)
 
     @FEW
@@ -237,7 +241,7 @@ def test_any_consumer(server: Requester, stream_fields: Fields) -> None:
 
 
 def without_nothings(fields: Fields) -> Fields:
-    """Return ``fields`` without those that say nothing in a way of their own (docs/divergences.md)."""
+    """Return ``fields`` without empty lists, which the two servers treat differently (docs/divergences.md)."""
     return {name: value for name, value in fields.items() if value != []}
 
 
@@ -249,8 +253,10 @@ def without_nothings(fields: Fields) -> Fields:
     action=st.sampled_from(Action),
     keep=st.booleans(),
 )
-def test_any_consumer_update(server: Requester, before: Fields, after: Fields, action: Action, *, keep: bool) -> None:
-    """An update of a durable changes what may be changed, or is refused for the same reason."""
+def test_random_consumer_update_is_validated_like_nats_server(
+    server: Requester, before: Fields, after: Fields, action: Action, *, keep: bool
+) -> None:
+    """An update of a durable changes the updatable fields, or both servers reject it for the same reason."""
     stream = stream_of_consumers(server, {})
     before, after = without_nothings(before), without_nothings(after)
     old_body: Fields = {"stream_name": "A", "config": {**before, "durable_name": "C"}}
@@ -261,7 +267,7 @@ def test_any_consumer_update(server: Requester, before: Fields, after: Fields, a
     body: Fields = {"stream_name": "A", "config": {**merged, "durable_name": "C"}, "action": action.value}
     ours = our_consumer(json.dumps(body).encode(), stream, FORMS[0], old)
     if isinstance(ours, ConsumerConfig) and action is Action.CREATE:
-        ours = old if consumer_config.is_same(ours, old) else CONSUMER_ALREADY_EXISTS  # nothing is changed
+        ours = old if consumer_config.is_same(ours, old) else CONSUMER_ALREADY_EXISTS  # Nothing changes.
     elif isinstance(ours, ConsumerConfig):
         ours = consumer_config.check_update(old, ours) or ours
     assert shown(server.ask("CONSUMER.CREATE.A.C", body)) == outcome(ours)
@@ -287,10 +293,10 @@ FILTERS: Final[list[Fields]] = [
     st.sampled_from(["all", "all", "last"]),
     st.sampled_from(["C", "X0"]),
 )
-def test_consumers_of_a_work_queue(
+def test_work_queue_accepts_the_same_consumers_as_nats_server(
     server: Requester, others: list[Fields], filters: Fields, ack: str, start: str, name: str
 ) -> None:
-    """A work queue lets in, and lets change, the same consumers beside the same others."""
+    """Given the same existing consumers, a work queue accepts the same creates and updates on both servers."""
     stream = stream_of_consumers(server, STREAMS[1])
     known: dict[str, ConsumerConfig] = {}
     for index, other in enumerate(others):

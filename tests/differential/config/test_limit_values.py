@@ -138,7 +138,7 @@ def _probe_server(port: int, monitor_url: str) -> dict[str, object]:
         *(pytest.param(each, marks=pytest.mark.slow) for each in _GENERATED_CASES if each not in _SERVER_CASES),
     ],
 )
-def test_if_a_server_limit_is_zero_or_negative_then_both_servers_agree(setting: str, tmp_path: Path) -> None:
+def test_zero_or_negative_server_limit_matches_nats_server(setting: str, tmp_path: Path) -> None:
     """Both servers refuse to start, or they report the same limits and allow the same operations."""
     config = f'http: "127.0.0.1:-1"\n{setting}'
     ours: object = "does not start"
@@ -162,7 +162,7 @@ def _compare(logins: dict[str, Callable[[int], Session]], ports: tuple[int, int]
 
 
 @pytest.mark.req("CFG-JS-003", "PRO-ACC-006", "STR-ACC-005")
-def test_if_an_account_limit_is_zero_or_negative_then_both_servers_agree(tmp_path: Path) -> None:
+def test_zero_or_negative_account_limit_matches_nats_server(tmp_path: Path) -> None:
     """Each account sets one limit in the configuration file."""
     settings = ["jetstream {}"] + [
         frame.format(f"{name}: {value}")
@@ -212,7 +212,7 @@ def _issue_claims(realm: Realm, tier: str) -> dict[str, Callable[[int], Session]
 
 
 @pytest.mark.req("PRO-AUT-010", "PRO-ACC-006", "STR-ACC-005")
-def test_if_a_jwt_limit_is_zero_negative_or_omitted_then_both_servers_agree(tmp_path: Path) -> None:
+def test_zero_negative_or_omitted_jwt_limit_matches_nats_server(tmp_path: Path) -> None:
     """Each account JWT, tier or user JWT varies one claim."""
     realm = Realm()
     logins = _issue_claims(realm, "R1")
@@ -222,7 +222,7 @@ def test_if_a_jwt_limit_is_zero_negative_or_omitted_then_both_servers_agree(tmp_
 
 @pytest.mark.slow
 @pytest.mark.req("PRO-AUT-010", "STR-ACC-005")
-def test_if_a_jwt_limit_varies_in_a_cluster_then_both_servers_agree() -> None:
+def test_jwt_limits_in_a_cluster_match_nats_server() -> None:
     """The claims also mean the same for streams with three replicas."""
     realm = Realm()
     logins = _issue_claims(realm, "R3")
@@ -236,7 +236,7 @@ def test_if_a_jwt_limit_varies_in_a_cluster_then_both_servers_agree() -> None:
 
 @pytest.mark.req("CFG-JS-007")
 @pytest.mark.parametrize("kind", [RefjsServer, RealServer])
-def test_if_an_account_may_store_more_than_one_server_then_a_cluster_member_starts(
+def test_cluster_member_starts_if_account_limit_exceeds_its_storage(
     kind: type[RefjsServer | RealServer],
 ) -> None:
     """An account's limit covers the whole cluster, so a clustered server does not compare it with its own."""
@@ -267,7 +267,7 @@ _SYSTEM_ONLY: Final = "accounts { SYS { users: [{user: sys, password: sys}] } },
         (_SYSTEM_ONLY.replace("SYS {", "A {}, SYS {"), False),
     ],
 )
-def test_if_only_the_system_account_has_users_then_others_need_no_credentials(
+def test_system_account_users_alone_do_not_require_other_logins(
     config: str, tmp_path: Path, *, is_admitted: bool
 ) -> None:
     """Only another account or an ``authorization`` block closes the global account."""
@@ -282,7 +282,7 @@ def test_if_only_the_system_account_has_users_then_others_need_no_credentials(
 
 @pytest.mark.req("PRO-ACC-015", "LEAF-AUT-001")
 @pytest.mark.parametrize("kind", [RefjsServer, RealServer])
-def test_if_all_leaf_users_are_in_the_system_account_then_a_leaf_needs_credentials(
+def test_leaf_needs_credentials_even_with_only_system_account_users(
     kind: type[RefjsServer | RealServer],
 ) -> None:
     """The ``authorization`` block of the leaf node listener admits nobody without credentials."""

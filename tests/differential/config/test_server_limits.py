@@ -1,4 +1,4 @@
-"""What a configuration lets JetStream take on a server: the same requests get the same answers (CFG-JS-002)."""
+"""Server-wide JetStream limits: the same requests get the same responses from both servers (CFG-JS-002)."""
 
 from __future__ import annotations
 
@@ -19,22 +19,22 @@ SHOWN: Final = ("max_bytes", "duplicate_window", "max_ack_pending", "max_batch")
 
 
 def stream(name: str, **fields: Json) -> Ask:
-    """Return the request that makes a stream."""
+    """Return the request that creates a stream."""
     return f"$JS.API.STREAM.CREATE.{name}", {"name": name, "subjects": [name.lower()], **fields}
 
 
 def update(name: str, **fields: Json) -> Ask:
-    """Return the request that changes a stream."""
+    """Return the request that updates a stream."""
     return f"$JS.API.STREAM.UPDATE.{name}", {"name": name, "subjects": [name.lower()], **fields}
 
 
 def consumer(name: str, **fields: Json) -> Ask:
-    """Return the request that makes a consumer of the stream A."""
+    """Return the request that creates a consumer on the stream A."""
     return f"$JS.API.CONSUMER.CREATE.A.{name}", {"stream_name": "A", "config": {"durable_name": name, **fields}}
 
 
 def play(server: ServerProcess, asked: list[Ask]) -> list[Json]:
-    """Return what matters of the answer to each request."""
+    """Return the relevant part of the response to each request."""
     said: list[Json] = []
     with socket.create_connection((server.host, server.port), timeout=30) as client, client.makefile("rb") as lines:
         client.sendall(b'CONNECT {"verbose":false}\r\nSUB r 1\r\n')
@@ -114,8 +114,8 @@ REQUESTS: Final = (
 @pytest.mark.parametrize(
     ("config", "asked"), [STORE, MACHINE, ACCOUNT, REQUESTS], ids=["store", "machine", "account", "requests"]
 )
-def test_limits_of_the_server(config: str, asked: list[Ask]) -> None:
-    """What the limits of a server refuse, clip and leave alone is the same."""
+def test_server_jetstream_limits_are_enforced_like_nats_server(config: str, asked: list[Ask]) -> None:
+    """The server's limits reject, cap and allow the same requests on both servers."""
     with FollowingServer(config=config, jetstream=False) as ours, RealServer(config=config, jetstream=False) as real:
         assert play(ours, asked) == play(real, asked)
 
@@ -130,8 +130,10 @@ def test_limits_of_the_server(config: str, asked: list[Ask]) -> None:
     ],
 )
 @pytest.mark.parametrize("kind", [FollowingServer, RealServer])
-def test_accounts_cannot_have_more(kind: type[FollowingServer | RealServer], accounts: str, reason: str) -> None:
-    """Accounts that are promised more than the server has are fatal."""
+def test_account_limits_above_the_server_limit_fail_startup(
+    kind: type[FollowingServer | RealServer], accounts: str, reason: str
+) -> None:
+    """A server does not start if its accounts reserve more than it has."""
     config = f"jetstream {{ store_dir: js, max_mem: 1M, max_file: 1G }}\naccounts {{ {accounts} }}\n"
     with pytest.raises(ServerNotReadyError) as refused, kind(config=config, jetstream=False):
         pass
@@ -141,8 +143,8 @@ def test_accounts_cannot_have_more(kind: type[FollowingServer | RealServer], acc
 
 @pytest.mark.req("CFG-JS-007", "CFG-CLI-006")
 @pytest.mark.parametrize("kind", [FollowingServer, RealServer])
-def test_accounts_cannot_have_more_memory_than_there_is(kind: type[FollowingServer | RealServer]) -> None:
-    """Where the server's memory is not limited by its configuration, it is by the machine."""
+def test_account_memory_above_the_machines_memory_fails_startup(kind: type[FollowingServer | RealServer]) -> None:
+    """Without a configured memory limit, the machine's memory is the server's limit."""
     config = "jetstream { store_dir: js }\naccounts { A { jetstream { max_mem: 9000T } } }\n"
     with pytest.raises(ServerNotReadyError, match="insufficient memory resources available"):
         kind(config=config, jetstream=False).__enter__()

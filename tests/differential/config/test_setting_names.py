@@ -55,7 +55,7 @@ def write_config(frame: str, names: list[str]) -> str:
 
 @pytest.mark.req("CFG-GRM-006")
 @pytest.mark.parametrize("frame", [each for each in BLOCKS if not each.startswith(_FREE_FORM)])
-def test_if_refjs_does_not_know_a_name_then_nats_server_does_not_either(
+def test_refjs_and_nats_server_know_the_same_setting_names(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, frame: str
 ) -> None:
     """nats-server rejects all the names that refjs rejects, and knows each unlisted name that refjs knows."""

@@ -1,4 +1,4 @@
-"""Scripts about consumers that refjs and nats-server play alike, each with the requirements that it shows."""
+"""Consumer scripts that give the same results on refjs and nats-server, each with the rules that it covers."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ class Case(NamedTuple):
 
     @property
     def name(self) -> str:
-        """What it is about."""
+        """The name of the function that builds the script."""
         return self.write.__name__
 
 
@@ -27,7 +27,7 @@ def _ms(time: int) -> int:
 
 
 def _grouped(policy: str, timeout: int = 0, ack_wait: int = 30_000) -> Scenario:
-    """Begin with a consumer that has one priority group."""
+    """Start a script with a consumer that has one priority group."""
     script = Scenario()
     script.consumer(
         priority_policy=policy, priority_groups=["g"], priority_timeout=_ms(timeout), ack_wait=_ms(ack_wait)
@@ -36,7 +36,7 @@ def _grouped(policy: str, timeout: int = 0, ack_wait: int = 30_000) -> Scenario:
 
 
 def _ask(script: Scenario, lane: str, batch: int = 1, **body: Json) -> None:
-    """Ask for messages as a member of the group."""
+    """Send a pull request as a member of the group."""
     script.pull(lane, "C", {"batch": batch, "group": "g", "expires": _ms(1500), **body})
 
 
@@ -44,7 +44,7 @@ def _ask(script: Scenario, lane: str, batch: int = 1, **body: Json) -> None:
 
 
 def overflow_waits_for_a_backlog() -> Scenario:
-    """Who has a condition is passed over, and keeps its place."""
+    """A request whose threshold is not reached is skipped, and keeps its place in the queue."""
     script = _grouped("overflow")
     _ask(script, "late", 9, min_pending=3)
     script.publish(4)
@@ -59,7 +59,7 @@ def overflow_waits_for_a_backlog() -> Scenario:
 
 
 def overflow_waits_for_acks() -> Scenario:
-    """Open acks are as good as a backlog."""
+    """Pending acks can satisfy an overflow request, as a backlog can."""
     script = _grouped("overflow")
     script.publish(6)
     _ask(script, "late", 5, min_ack_pending=2)
@@ -87,7 +87,7 @@ def overflow_redeliveries() -> Scenario:
 
 
 def overflow_without_waiting() -> Scenario:
-    """Who would not wait is sent away where the condition does not hold."""
+    """A ``no_wait`` request is ended if its threshold is not reached."""
     script = _grouped("overflow")
     script.publish()
     _ask(script, "waits", 1, no_wait=True, min_pending=5)
@@ -99,7 +99,7 @@ def overflow_without_waiting() -> Scenario:
 
 
 def prioritized_serves_lower_numbers_first() -> Scenario:
-    """Equal numbers take turns; higher ones wait until nobody else does."""
+    """Requests with equal priority take turns. Higher numbers are served only if no lower one is waiting."""
     script = _grouped("prioritized")
     for lane, priority in (("two", 2), ("one", 1), ("another", 1), ("zero", 0), ("nine", 9)):
         _ask(script, lane, 2, priority=priority)
@@ -109,7 +109,7 @@ def prioritized_serves_lower_numbers_first() -> Scenario:
 
 
 def pinned_client_is_served_alone() -> Scenario:
-    """Until it has not asked for the timeout; then another one is pinned, and the first is told."""
+    """Only the pinned client is served until it times out. Then another is pinned, and the first is notified."""
     script = _grouped("pinned_client", 400)
     script.listen("advisories", "$JS.EVENT.ADVISORY.CONSUMER.*.%S.C")
     _ask(script, "a", 5)
@@ -125,7 +125,7 @@ def pinned_client_is_served_alone() -> Scenario:
 
 
 def pinned_client_asks_under_its_name() -> Scenario:
-    """Which keeps it pinned; who uses another name is refused at once."""
+    """A request with the pin ID keeps the pin. A request with another ID is rejected immediately."""
     script = _grouped("pinned_client", 500)
     script.publish()
     _ask(script, "a")
@@ -146,7 +146,7 @@ def pinned_client_asks_under_its_name() -> Scenario:
 
 
 def nobody_is_pinned_under_a_former_name() -> Scenario:
-    """A name that nobody has waits until there is a message."""
+    """A request with an unknown pin ID waits until there is a message."""
     script = _grouped("pinned_client", 400)
     _ask(script, "stranger", 1, id="nobody")
     script.wait(50)
@@ -158,7 +158,7 @@ def nobody_is_pinned_under_a_former_name() -> Scenario:
 
 
 def unpinned_by_an_operator() -> Scenario:
-    """UNPIN lets the next one be pinned; it is refused where it names no group."""
+    """UNPIN lets the next client be pinned, and is rejected if it names no group."""
     script = _grouped("pinned_client", 900)
     script.listen("advisories", "$JS.EVENT.ADVISORY.CONSUMER.*.%S.C")
     _ask(script, "a", 3)
@@ -174,7 +174,7 @@ def unpinned_by_an_operator() -> Scenario:
 
 
 def requests_of_priority_groups() -> Scenario:
-    """What a request may say depends on the policy."""
+    """The fields that a pull request may have depend on the priority policy."""
     script = Scenario()
     for policy in ("overflow", "pinned_client", "prioritized"):
         script.consumer(policy, priority_policy=policy, priority_groups=["g", "h"])
@@ -198,7 +198,7 @@ def requests_of_priority_groups() -> Scenario:
 
 
 def reset_to_the_ack_floor() -> Scenario:
-    """What was delivered and not acknowledged comes again, as if for the first time."""
+    """Unacknowledged messages are delivered again as first deliveries."""
     script = Scenario()
     script.publish(6)
     script.consumer()
@@ -214,7 +214,7 @@ def reset_to_the_ack_floor() -> Scenario:
 
 
 def reset_to_a_sequence() -> Scenario:
-    """Forth, back, and beyond the end; who waits gets what there is."""
+    """A reset can go forwards, backwards and beyond the end. Waiting requests get the available messages."""
     script = Scenario()
     script.publish(6)
     script.consumer()
@@ -229,7 +229,7 @@ def reset_to_a_sequence() -> Scenario:
 
 
 def resets_that_are_refused() -> Scenario:
-    """Only where a consumer may begin can it begin again."""
+    """A consumer can be reset only to a position at which its deliver policy allows it to start."""
     script = Scenario()
     script.publish(6)
     script.consumer("new", deliver_policy="new")
@@ -245,7 +245,7 @@ def resets_that_are_refused() -> Scenario:
 
 
 def reset_of_a_push_consumer() -> Scenario:
-    """Its subscriber gets everything again at once."""
+    """The subscriber immediately receives all messages again."""
     script = Scenario()
     script.publish(3)
     script.consumer(deliver_subject="d.%")
@@ -260,7 +260,7 @@ def reset_of_a_push_consumer() -> Scenario:
 
 
 def flow_control_acknowledges() -> Scenario:
-    """The answer to a flow-control request settles all up to the delivery that it names."""
+    """A flow control response acknowledges all messages up to the delivery that it names."""
     script = Scenario(retention="workqueue")
     script.consumer(ack_policy="flow_control", deliver_subject="d.%", max_ack_pending=3)
     script.listen("push", "d.%")
@@ -276,7 +276,7 @@ def flow_control_acknowledges() -> Scenario:
 
 
 def flow_control_without_numbers() -> Scenario:
-    """An answer that names nothing acknowledges nothing; the next heartbeat asks again."""
+    """A response without sequences acknowledges nothing, and the next heartbeat repeats the request."""
     script = Scenario()
     script.consumer(ack_policy="flow_control", deliver_subject="d.%", max_ack_pending=3)
     script.listen("push", "d.%")

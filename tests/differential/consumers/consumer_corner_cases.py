@@ -1,4 +1,4 @@
-"""Corners of consumers that random traces found: small scripts that refjs and nats-server play alike."""
+"""Consumer edge cases that random traces found, as small scripts with the same results on refjs and nats-server."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def _ms(time: int) -> int:
 
 
 def _watched(**stream: Json) -> Scenario:
-    """Begin with somebody who hears of everything."""
+    """Start a script with a subscriber to all advisories."""
     script = Scenario(**stream)
     script.listen("any advisory", _ADVISORIES)
     return script
@@ -28,7 +28,7 @@ def _grouped(script: Scenario, policy: str, timeout: int = 0) -> None:
 
 
 def _pin(script: Scenario) -> None:
-    """Pin a client, which then waits for more."""
+    """Pin a client, which then waits for more messages."""
     _grouped(script, "pinned_client", 400)
     script.publish()
     script.pull("pinned", body={"group": "g", "expires": _ms(900), "batch": 3})
@@ -39,7 +39,7 @@ def _pin(script: Scenario) -> None:
 
 
 def a_pin_outlives_its_policy() -> Scenario:
-    """Who is pinned stays so under another policy, until the time is over that counted when it asked."""
+    """A client stays pinned after a policy change, until the timeout that applied to its request expires."""
     script = _watched()
     _pin(script)
     _grouped(script, "overflow")
@@ -50,7 +50,7 @@ def a_pin_outlives_its_policy() -> Scenario:
 
 
 def a_pin_is_there_when_its_policy_comes_back() -> Scenario:
-    """A request of the pinned client is served under its name when the policy was away for a moment."""
+    """A request with the pin ID is served after the policy was briefly removed and then restored."""
     script = _watched()
     _pin(script)
     script.consumer()
@@ -61,7 +61,7 @@ def a_pin_is_there_when_its_policy_comes_back() -> Scenario:
 
 
 def nobody_waits_who_would_not() -> Scenario:
-    """Who would not wait is sent away where there are messages, but none for it."""
+    """A ``no_wait`` request is ended if there are messages but it is not eligible for any."""
     script = Scenario()
     _grouped(script, "overflow")
     script.publish(4)
@@ -75,7 +75,7 @@ def nobody_waits_who_would_not() -> Scenario:
 
 
 def who_would_not_wait_for_acks() -> Scenario:
-    """Who got something, would not wait and finds the consumer full is sent away at its first heartbeat."""
+    """A partly served ``no_wait`` request that is blocked by ``max_ack_pending`` ends at its first heartbeat."""
     script = Scenario()
     script.publish(3)
     script.consumer(max_ack_pending=1)
@@ -88,7 +88,7 @@ def who_would_not_wait_for_acks() -> Scenario:
 
 
 def who_says_nothing_is_served_last() -> Scenario:
-    """A request that is no JSON, and so has no priority, comes behind the lowest."""
+    """A request that is not JSON has no priority, and is served after the lowest priority."""
     script = Scenario()
     _grouped(script, "prioritized")
     script.pull("silent", text="3")
@@ -102,7 +102,7 @@ def who_says_nothing_is_served_last() -> Scenario:
 
 
 def who_left_is_not_counted() -> Scenario:
-    """Info counts only those requests whose inbox somebody still listens on."""
+    """Consumer info counts only the requests whose inbox still has a subscriber."""
     script = Scenario()
     script.consumer()
     script.pull("gone", body={"batch": 2})
@@ -115,7 +115,7 @@ def who_left_is_not_counted() -> Scenario:
 
 
 def a_replay_keeps_those_who_would_not_wait() -> Scenario:
-    """During an original replay a message whose time has not come is one: nobody is told that there is none."""
+    """During an original replay, a message that is not due yet counts as available, so no request gets a 404."""
     script = Scenario()
     script.publish()
     script.wait(400)
@@ -130,7 +130,7 @@ def a_replay_keeps_those_who_would_not_wait() -> Scenario:
 
 
 def a_pause_says_until_when() -> Scenario:
-    """Each advisory of a pause names its end, also the one that says that it is over, and called off it is no time."""
+    """Each pause advisory has the deadline, even the one that reports the end. A cancelled pause has the zero time."""
     script = _watched()
     script.consumer()
     script.api("CONSUMER.PAUSE.%S.C", {"pause_until": "{@400}"})
@@ -141,7 +141,7 @@ def a_pause_says_until_when() -> Scenario:
 
 
 def a_pause_that_is_over_is_changed() -> Scenario:
-    """Every change of a pause is said, also where the consumer goes on as before; what is no change is not."""
+    """Every change of the deadline causes an advisory, even if the consumer stays active. No change causes none."""
     script = _watched()
     script.consumer()
     for until in ("{@1}", "{@1}", "{@2}", None, None):
@@ -151,7 +151,7 @@ def a_pause_that_is_over_is_changed() -> Scenario:
 
 
 def created_again_while_paused() -> Scenario:
-    """Creating what is there changes nothing: a pause goes on, and is announced again."""
+    """Creating an existing consumer changes nothing: its pause continues and is announced again."""
     script = _watched()
     script.consumer()
     script.api("CONSUMER.PAUSE.%S.C", {"pause_until": "{@900}"})
@@ -165,7 +165,7 @@ def created_again_while_paused() -> Scenario:
 
 
 def a_negative_priority_timeout() -> Scenario:
-    """It asks for an API level as any value does, at an update too, and not where the consumer is there already."""
+    """A negative timeout requires an API level like any other, also in an update, but not in a repeated create."""
     script = Scenario()
     script.consumer()
     script.consumer(action="create", priority_timeout=-1)
@@ -181,7 +181,7 @@ def a_negative_priority_timeout() -> Scenario:
 
 
 def acks_of_what_a_reset_took_back() -> Scenario:
-    """What is not delivered cannot be settled, and that is not confirmed; all other words are."""
+    """An ack that would settle an undelivered message is not confirmed. All other kinds of ack are confirmed."""
     script = _watched()
     script.publish(3)
     script.consumer()
@@ -196,7 +196,7 @@ def acks_of_what_a_reset_took_back() -> Scenario:
 
 
 def a_reset_takes_back_all_that_is_pending() -> Scenario:
-    """What was refused, or waits for its ack, fills up ``max_ack_pending`` no longer, and comes at no deadline."""
+    """After a reset, naked and pending messages do not count towards ``max_ack_pending`` and have no ack deadline."""
     script = Scenario()
     script.publish(6)
     script.consumer(ack_wait=_ms(400), max_ack_pending=3)
@@ -221,7 +221,7 @@ def a_reset_takes_back_all_that_is_pending() -> Scenario:
 
 
 def given_up_for_good() -> Scenario:
-    """A reset that names no sequence begins behind what was delivered too often; one that does lets it come again."""
+    """A reset without a sequence skips a message that reached ``max_deliver``. A reset with one delivers it again."""
     script = _watched()
     script.publish()
     script.consumer(ack_wait=_ms(100), max_deliver=1)
@@ -236,7 +236,7 @@ def given_up_for_good() -> Scenario:
 
 
 def acks_from_before_a_reset() -> Scenario:
-    """A work queue lets go what was delivered before a reset that leaves it out, and is acknowledged behind it."""
+    """A work queue removes a message that was delivered before a reset, skipped by it, and acknowledged afterwards."""
     script = Scenario(retention="workqueue")
     script.consumer()
     script.publish(4)
@@ -250,7 +250,7 @@ def acks_from_before_a_reset() -> Scenario:
 
 
 def a_reset_before_the_start_time() -> Scenario:
-    """Where the stream has nothing since the start time, everything that it had lies before."""
+    """If the stream has no message since the start time, all of its sequences count as earlier than that time."""
     script = Scenario()
     script.consumer(deliver_policy="by_start_time", opt_start_time="{@10}")
     script.publish(2)
@@ -265,7 +265,7 @@ def a_reset_before_the_start_time() -> Scenario:
 
 
 def the_last_consumer_goes() -> Scenario:
-    """With its last consumer an interest stream is purged, which shows where nothing was ever stored."""
+    """Deleting the last consumer purges an interest stream, which is visible even if nothing was ever stored."""
     script = Scenario(retention="interest")
     for name in ("C", "D"):
         script.consumer(name)
@@ -277,7 +277,7 @@ def the_last_consumer_goes() -> Scenario:
 
 
 def nothing_is_said_of_what_another_filter_excludes() -> Scenario:
-    """A pending message that is removed is not said to be terminated where the filter excludes it by now."""
+    """Removing a pending message causes no terminated advisory if the filter now excludes the message."""
     script = _watched(max_msgs=2)
     script.consumer()
     script.publish(1, "%.a")
@@ -295,7 +295,7 @@ def nothing_is_said_of_what_another_filter_excludes() -> Scenario:
 
 
 def every_endpoint() -> Scenario:
-    """What can be asked about a consumer is answered, and a subject that lacks its name by nobody."""
+    """Every consumer endpoint responds, and a subject without the consumer's name has no responders."""
     script = Scenario()
     script.api("CONSUMER.DURABLE.CREATE.%S.C", {"stream_name": "%S", "config": {"durable_name": "C"}})
     script.api("CONSUMER.DURABLE.CREATE.%S", {"stream_name": "%S", "config": {"durable_name": "C"}})
@@ -312,7 +312,7 @@ def every_endpoint() -> Scenario:
 
 
 def consumers_for_servers_are_not_listed() -> Scenario:
-    """A direct consumer is in no list, and the stream does not count it; who knows its name can ask for it."""
+    """A direct consumer is not listed or counted, but its info can be requested by name."""
     script = Scenario()
     script.listen("push", "%d")
     body: dict[str, Json] = {"name": "%hidden", "direct": True, "deliver_subject": "%d"}
@@ -324,7 +324,7 @@ def consumers_for_servers_are_not_listed() -> Scenario:
 
 
 def priority_groups_are_checked() -> Scenario:
-    """Each mistake in the configuration of priority groups has its answer, and any ack policy will do."""
+    """Each mistake in the configuration of priority groups has its own error, and any ack policy is allowed."""
     script = Scenario()
     groups: list[Json] = ["g"]
     wrong: tuple[dict[str, Json], ...] = (
@@ -349,7 +349,7 @@ def priority_groups_are_checked() -> Scenario:
 
 
 def a_subscriber_may_come_back() -> Scenario:
-    """A push consumer goes when nobody has listened for its threshold, however long somebody did before."""
+    """A push consumer is deleted one threshold after its subscriber leaves, however long that was subscribed."""
     script = _watched()
     script.listen("push", "%d.C")
     script.consumer(deliver_subject="%d.C", inactive_threshold=_ms(400))
@@ -362,9 +362,9 @@ def a_subscriber_may_come_back() -> Scenario:
 
 
 def what_is_pending_keeps_its_consumer() -> Scenario:
-    """Silence counts from the end of the last ack wait, or of one more where the message is due again.
+    """Inactivity is measured from the end of the last ack wait, plus one more ack wait if a redelivery is due.
 
-    nats-server looks up to a second later.
+    nats-server checks up to a second later.
     """
     script = Scenario()
     for name, ack in (("C", ""), ("D", "-NAK 800ms"), ("E", "+ACK")):

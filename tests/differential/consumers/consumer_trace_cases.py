@@ -1,4 +1,4 @@
-"""What random traces of consumers taught: small scripts that refjs and nats-server play alike."""
+"""Consumer behaviour that random traces revealed, as small scripts with the same results on refjs and nats-server."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ def _ms(time: int) -> int:
 
 
 def _delivered(count: int, batch: int, **config: Json) -> Scenario:
-    """Begin with ``count`` messages and the consumer ``C``, which has delivered ``batch`` of them."""
+    """Start a script with ``count`` messages and the consumer ``C``, which has delivered ``batch`` of them."""
     script = Scenario()
     script.listen("any advisory", _ADVISORIES)
     script.publish(count)
@@ -30,7 +30,7 @@ def _delivered(count: int, batch: int, **config: Json) -> Scenario:
 
 
 def who_would_not_wait_may_wait_for_acks() -> Scenario:
-    """Served in part by a consumer full of open acks, one waits until any request's heartbeat or end is due."""
+    """A partly served ``no_wait`` request waits at ``max_ack_pending`` until any request's heartbeat or expiry."""
     script = Scenario()
     script.publish()
     for name, beat in (("C", 0), ("D", 300)):
@@ -43,7 +43,7 @@ def who_would_not_wait_may_wait_for_acks() -> Scenario:
 
 
 def who_waits_for_acks_learns_of_a_pause() -> Scenario:
-    """Under a pause nobody waits for acks any more once something could have been delivered: news, or a request."""
+    """During a pause, a request stops waiting for acks when a new message or request could have caused a delivery."""
     script = Scenario()
     script.publish(2)
     for name in ("C", "D", "E"):
@@ -62,7 +62,7 @@ def who_waits_for_acks_learns_of_a_pause() -> Scenario:
 
 
 def nothing_is_there_though_acks_are_open() -> Scenario:
-    """Who would not wait learns that nothing is there before it learns that too many wait."""
+    """A ``no_wait`` request gets "no messages" in preference to the error for ``max_waiting``."""
     script = _delivered(1, 1, max_waiting=1)
     script.pull("waits", body={"batch": 1, "expires": _ms(900)})
     script.pull("none", body={"batch": 1, "no_wait": True})
@@ -71,7 +71,7 @@ def nothing_is_there_though_acks_are_open() -> Scenario:
 
 
 def who_left_keeps_its_place_for_a_second() -> Scenario:
-    """A full queue is looked through for those who left only where nothing moved in it for a second."""
+    """A full queue is searched for requests without interest only if it has not changed for a second."""
     script = Scenario()
     for name, time in (("C", 300), ("D", 1300)):
         script.consumer(name, max_waiting=1)
@@ -84,7 +84,7 @@ def who_left_keeps_its_place_for_a_second() -> Scenario:
 
 
 def who_left_is_dropped_where_somebody_joins() -> Scenario:
-    """A new request, or a heartbeat, lets the consumer look who is still there."""
+    """A new request or a heartbeat makes the consumer drop the requests that have no interest."""
     script = Scenario()
     script.consumer(max_waiting=2)
     script.pull("gone", body={"batch": 1, "expires": _ms(3000)})
@@ -95,7 +95,7 @@ def who_left_is_dropped_where_somebody_joins() -> Scenario:
 
 
 def who_left_asks_for_nothing() -> Scenario:
-    """Requests Pending counts only those whose inbox somebody still listens on."""
+    """The status "Requests Pending" counts only the requests whose inbox still has a subscriber."""
     script = _delivered(2, 1, max_ack_pending=1, max_waiting=1)
     script.pull("gone", body={"batch": 3, "expires": _ms(2000)})
     script.leave("gone")
@@ -105,7 +105,7 @@ def who_left_asks_for_nothing() -> Scenario:
 
 
 def nothing_is_given_up_for_who_left() -> Scenario:
-    """The end of a request lets the consumer look who is still there: then nobody waits for the last verdict."""
+    """An expiring request makes the consumer drop those without interest, so none triggers the max deliver check."""
     script = Scenario()
     script.listen("any advisory", _ADVISORIES)
     script.publish()
@@ -124,7 +124,7 @@ def nothing_is_given_up_for_who_left() -> Scenario:
 
 
 def a_stranger_is_refused_first() -> Scenario:
-    """Who names another client than the pinned one learns that, however many wait, and for whatever."""
+    """A request with the wrong pin ID gets that error first, whatever other requests are waiting."""
     script = Scenario()
     script.publish(2)
     script.consumer(max_waiting=1, priority_policy="pinned_client", priority_groups=["g"], priority_timeout=_ms(60_000))
@@ -136,7 +136,7 @@ def a_stranger_is_refused_first() -> Scenario:
 
 
 def room_for_one_more_is_room() -> Scenario:
-    """Who would not wait, and whose turn cannot come, is sent away at once where one more ack may be open."""
+    """An ineligible ``no_wait`` request ends immediately if ``max_ack_pending`` allows one more delivery."""
     script = Scenario()
     script.publish(3)
     script.consumer(max_ack_pending=2, priority_policy="overflow", priority_groups=["g"])
@@ -147,7 +147,7 @@ def room_for_one_more_is_room() -> Scenario:
 
 
 def a_pinned_client_is_served_alone_under_any_policy() -> Scenario:
-    """Others wait for the end of its time, though the consumer pins nobody any more."""
+    """Other clients wait for the pin to time out, even though the policy no longer pins clients."""
     script = Scenario()
     script.publish(4)
     script.consumer(priority_policy="pinned_client", priority_groups=["g"], priority_timeout=_ms(700))
@@ -161,7 +161,7 @@ def a_pinned_client_is_served_alone_under_any_policy() -> Scenario:
 
 
 def each_message_names_its_own_client() -> Scenario:
-    """Messages that go out together say whether their client was pinned when its turn came."""
+    """Among messages that are sent together, each shows whether its client was pinned when it was selected."""
     script = Scenario()
     script.consumer(priority_policy="pinned_client", priority_groups=["g"], pause_until="{@400}")
     script.publish(3)
@@ -172,7 +172,7 @@ def each_message_names_its_own_client() -> Scenario:
 
 
 def without_acks_none_are_open() -> Scenario:
-    """Who waits for open acks waits for ever where the consumer wants none."""
+    """A request with ``min_ack_pending`` is never served by a consumer without acks."""
     script = Scenario()
     script.publish(3)
     script.consumer(ack_policy="none", priority_policy="overflow", priority_groups=["g"])
@@ -183,7 +183,7 @@ def without_acks_none_are_open() -> Scenario:
 
 
 def who_is_passed_over_goes_last() -> Scenario:
-    """A request whose condition was not met when its turn came takes its next turn behind all others."""
+    """A request whose threshold is not reached at its turn moves to the back of the queue."""
     script = Scenario()
     script.consumer(priority_policy="overflow", priority_groups=["g"])
     script.pull("picky", body={"batch": 1, "group": "g", "min_ack_pending": 1})
@@ -194,7 +194,7 @@ def who_is_passed_over_goes_last() -> Scenario:
 
 
 def the_last_one_is_too_small() -> Scenario:
-    """Where the last in line is sent away because a message is too large for it, the first one goes last."""
+    """If the last request in the queue is rejected because a message is too large, the first moves to the back."""
     script = Scenario()
     script.consumer(priority_policy="overflow", priority_groups=["g"])
     for lane in ("first", "second", "third"):
@@ -207,7 +207,7 @@ def the_last_one_is_too_small() -> Scenario:
 
 
 def who_waits_already_keeps_its_turn() -> Scenario:
-    """Requests are not put in order when the policy becomes prioritized; later ones are put among them."""
+    """Waiting requests are not sorted when the policy becomes prioritized. Later requests are inserted among them."""
     script = Scenario()
     for name, policy in (("C", "overflow"), ("D", "none")):
         groups: dict[str, Json] = {} if policy == "none" else {"priority_policy": policy, "priority_groups": ["g"]}
@@ -222,7 +222,7 @@ def who_waits_already_keeps_its_turn() -> Scenario:
 
 
 def a_priority_counts_though_nobody_asked_for_it() -> Scenario:
-    """Who asked before a consumer became prioritized has its place among later ones; a plain request has the last."""
+    """A request from before the policy became prioritized keeps its priority. A plain request is served last."""
     script = Scenario()
     script.consumer()
     script.pull("five", body={"batch": 1, "priority": 5})
@@ -235,7 +235,7 @@ def a_priority_counts_though_nobody_asked_for_it() -> Scenario:
 
 
 def what_nobody_may_have_is_put_back() -> Scenario:
-    """A message that is due, and that nobody who waits may have, lets the others that are due go first."""
+    """A redelivery for which no waiting request is eligible moves behind the other due redeliveries."""
     script = Scenario()
     script.publish(3)
     script.consumer(priority_policy="overflow", priority_groups=["g"])
@@ -249,7 +249,7 @@ def what_nobody_may_have_is_put_back() -> Scenario:
 
 
 def what_does_not_fit_is_put_back() -> Scenario:
-    """A message that is due, and too large for who asks, lets the others that are due go first."""
+    """A redelivery that is too large for the request moves behind the other due redeliveries."""
     script = Scenario()
     for count, text in ((1, "x"), (1, "x" * 90), (2, "x")):
         script.publish(count, text=text)
@@ -265,7 +265,7 @@ def what_does_not_fit_is_put_back() -> Scenario:
 
 
 def a_refusal_with_a_delay_counts_the_back_off() -> Scenario:
-    """A delay comes on top of what the back-off has grown by since the first delivery."""
+    """A nak delay is added to the growth of the backoff since the first delivery."""
     script = Scenario()
     script.publish()
     script.consumer(backoff=[_ms(200), _ms(700)])
@@ -277,7 +277,7 @@ def a_refusal_with_a_delay_counts_the_back_off() -> Scenario:
 
 
 def a_refusal_from_before_a_reset() -> Scenario:
-    """A refusal counts up to the next consumer sequence; one that names a later one changes nothing."""
+    """A nak is valid up to the next consumer sequence. A nak with a later sequence is ignored."""
     script = _delivered(2, 2)
     for _ in range(2):
         script.ack(1, "-NAK")
@@ -292,7 +292,7 @@ def a_refusal_from_before_a_reset() -> Scenario:
 
 
 def a_refusal_below_the_ack_floor() -> Scenario:
-    """Acknowledging a redelivery settles no later message, and yet the first delivery of that is refused in vain."""
+    """Acking a redelivery does not ack a later message, but a nak of that message's first delivery is ignored."""
     script = _delivered(2, 2, ack_policy="all")
     script.ack(0, "-NAK")
     script.pull("again", body={"batch": 1})
@@ -305,7 +305,7 @@ def a_refusal_below_the_ack_floor() -> Scenario:
 
 
 def given_up_under_another_limit() -> Scenario:
-    """It is told how often a message was delivered, whatever the limit is by now; info counts none under 1."""
+    """The actual delivery count is reported under any new limit. With a limit of 1, info counts no redeliveries."""
     script = _delivered(1, 2, max_deliver=4, ack_wait=_ms(200))
     script.wait(350)
     script.consumer(max_deliver=1, ack_wait=_ms(200))
@@ -316,7 +316,7 @@ def given_up_under_another_limit() -> Scenario:
 
 
 def a_limit_below_what_was_delivered() -> Scenario:
-    """A message that was delivered more often than it may be by now is given up when its ack wait is over."""
+    """A message delivered more often than the new limit allows is given up when its ack wait expires."""
     script = Scenario()
     script.listen("any advisory", _ADVISORIES)
     script.publish()
@@ -333,7 +333,7 @@ def a_limit_below_what_was_delivered() -> Scenario:
 
 
 def given_up_and_removed() -> Scenario:
-    """The removal of a message that was given up is heard of like an ack, but not that of a purge."""
+    """Deleting a message that reached ``max_deliver`` is reported like an ack, but purging it is not."""
     script = _delivered(3, 2, max_deliver=1, ack_wait=_ms(200))
     script.wait(300)
     script.info()
@@ -346,7 +346,7 @@ def given_up_and_removed() -> Scenario:
 
 
 def an_ack_of_what_was_looked_past() -> Scenario:
-    """An ack from before a reset is confirmed once the consumer has looked for messages behind its own in vain."""
+    """An ack from before a reset is confirmed after the consumer has searched past its message without a match."""
     script = Scenario(retention="workqueue")
     script.publish(2)
     script.consumer()
@@ -359,7 +359,7 @@ def an_ack_of_what_was_looked_past() -> Scenario:
 
 
 def an_ack_from_before_a_reset_under_flow_control() -> Scenario:
-    """An ack of what is to be delivered again is confirmed and heard of, and counts for nothing."""
+    """An ack of a message that will be delivered again is confirmed and reported, but has no effect."""
     script = Scenario(retention="workqueue")
     script.publish(2)
     script.consumer(deliver_subject="%d.C", flow_control=True, idle_heartbeat=_ms(800))
@@ -374,7 +374,7 @@ def an_ack_from_before_a_reset_under_flow_control() -> Scenario:
 
 
 def last_of_nothing() -> Scenario:
-    """The last message of a stream that was emptied is the next one."""
+    """On a purged stream, the deliver policy ``last`` starts at the next message."""
     script = Scenario()
     script.publish(3)
     script.api("STREAM.PURGE.%S")

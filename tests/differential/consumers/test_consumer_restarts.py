@@ -1,4 +1,4 @@
-"""What a restart leaves of a consumer is the same on refjs and on the released nats-server."""
+"""A consumer has the same state after a restart on refjs and on nats-server."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def _ms(time: int) -> int:
 
 
 def in_memory() -> Scenario:
-    """Of two consumers the one whose state was in memory is gone."""
+    """Of two consumers, only the one with memory storage is lost."""
     script = Scenario(storage="file")
     script.consumer(mem_storage=True)
     script.consumer("D")
@@ -37,7 +37,7 @@ def in_memory() -> Scenario:
 
 
 def pending() -> Scenario:
-    """What was delivered comes again when its ack wait is over, and not what was acknowledged."""
+    """Unacknowledged messages are redelivered when their ack wait expires, and acknowledged ones are not."""
     script = Scenario(storage="file")
     script.consumer(ack_wait=_ms(2000))
     script.publish(4)
@@ -54,7 +54,7 @@ def pending() -> Scenario:
 
 
 def pushed() -> Scenario:
-    """Who subscribes again after the restart gets what is new, and what it did not acknowledge."""
+    """A client that subscribes again after the restart gets new and unacknowledged messages."""
     script = Scenario(storage="file")
     script.listen("push", "%d.C")
     script.consumer(deliver_subject="%d.C", ack_wait=_ms(1500))
@@ -71,7 +71,7 @@ def pushed() -> Scenario:
 
 
 def pinned() -> Scenario:
-    """Nobody is pinned any more, and the next who asks is."""
+    """The restart removes the pin, and the next client that pulls is pinned."""
     script = Scenario(storage="file")
     groups: list[Json] = ["g"]
     script.consumer(priority_policy="pinned_client", priority_groups=groups)
@@ -87,7 +87,7 @@ def pinned() -> Scenario:
 
 
 def paused() -> Scenario:
-    """A pause goes on, and ends at its time."""
+    """A pause survives the restart and ends at its deadline."""
     script = Scenario(storage="file")
     script.listen("any advisory", _ADVISORIES)
     script.consumer()
@@ -105,8 +105,8 @@ def paused() -> Scenario:
 @pytest.mark.peer
 @pytest.mark.req("CON-POS-012", "CON-POS-013", "CON-CFG-024", "CON-PRI-004", "CON-PAU-002")
 @pytest.mark.slow
-def test_consumers_come_through_a_restart(nats_server_binary: Path) -> None:
-    """Both servers are restarted in the middle of each script, and go on alike."""
+def test_consumer_state_after_a_restart_matches_nats_server(nats_server_binary: Path) -> None:
+    """Both servers are restarted in the middle of each script, and behave the same afterwards."""
     traces = {write.__name__: write().trace() for write in (in_memory, pending, pushed, pinned, paused)}
     with RealServer("-n", "one", binary=nats_server_binary) as server:
         found = check(Target(server.url, restart=lambda _: server.restart()), traces)
@@ -116,10 +116,10 @@ def test_consumers_come_through_a_restart(nats_server_binary: Path) -> None:
 @pytest.mark.peer
 @pytest.mark.req("CON-POS-012", "STR-SEQ-004")
 @pytest.mark.slow
-def test_random_traces_with_restarts(nats_server_binary: Path, tmp_path: Path) -> None:
+def test_random_traces_with_restarts_show_no_difference(nats_server_binary: Path, tmp_path: Path) -> None:
     """The command restarts the server itself, and finds no difference."""
     with RealServer(binary=nats_server_binary) as server:
-        url = server.url  # of a port that is free again
+        url = server.url  # The port is free again after this block.
     command = f"{nats_server_binary} -js -sd {tmp_path} -p {server.port}"
     words = ["conform", "trace", "--consumers", "20", "--seed", "1", "--restarts", command, "--against", url]
     assert main(words) == 0

@@ -1,4 +1,4 @@
-"""What clients see of a consumer is the same on refjs and on the released nats-server, script by script."""
+"""In each script, clients see the same consumer behaviour on refjs and on nats-server."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.differential.consumers.consumer_trace_cases import TAUGHT
 
 ALL: Final = (*CASES, *CORNERS, *TAUGHT)
 SINCE: Final = {"who_waits_for_acks_learns_of_a_pause": "2.15.3", "a_refusal_below_the_ack_floor": "2.15.3"}
-"""The releases that mended what a script shows."""
+"""The release that fixed the behaviour of each script."""
 
 
 @pytest.fixture(scope="module")
@@ -29,8 +29,8 @@ def findings(nats_server_binary: Path) -> Mapping[str, Finding]:
         return check(Target(server.url, at_first=len(ALL)), {case.name: case.write().trace() for case in ALL})
 
 
-def test_each_script_is_played_to_its_end() -> None:
-    """No script has its connection closed, whereupon both servers would say nothing more, and the same."""
+def test_no_script_causes_a_protocol_error() -> None:
+    """No script gets its connection closed, after which both servers would be silent and would trivially agree."""
     assert not [case.name for case in ALL if "-ERR" in play_here(case.write().trace())]
 
 
@@ -46,7 +46,7 @@ def test_each_script_is_played_to_its_end() -> None:
     ],
 )
 @pytest.mark.long
-def test_consumers_do_the_same(case: Case, findings: Mapping[str, Finding]) -> None:
+def test_consumer_script_matches_nats_server(case: Case, findings: Mapping[str, Finding]) -> None:
     """Both servers answer, deliver and count alike, at the same times."""
     if case.name in findings:
         pytest.fail(describe(findings[case.name]), pytrace=False)

@@ -1,4 +1,4 @@
-"""With ``js_ack_fc_v2`` both servers name domain and account where a client is to answer a consumer (CON-DLV-002)."""
+"""With ``js_ack_fc_v2``, both servers put the domain and the account in consumer reply subjects (CON-DLV-002)."""
 
 from __future__ import annotations
 
@@ -29,11 +29,11 @@ accounts {
 """
 TIMEOUT_SECONDS: Final = 30.0
 _CHANGES: Final = re.compile(r"\.\d{19}(?=\.)|(?<=\.push\.)\w{4}$")
-"""The time of a message, and the token of a flow-control request."""
+"""Matches the timestamp of a message and the token of a flow control request."""
 
 
 async def _answered(client: Client, subject: str) -> str:
-    """Answer on ``subject``; return it, without what changes, and whether somebody confirms that."""
+    """Reply on ``subject``. Return the subject without its variable parts, and whether the reply was confirmed."""
     shown = _CHANGES.sub("", subject)
     try:
         await client.request(subject, b"", timeout=TIMEOUT_SECONDS)
@@ -43,7 +43,7 @@ async def _answered(client: Client, subject: str) -> str:
 
 
 async def _scenario(server: Deployment) -> list[str]:
-    """Return where the deliveries of three consumers are to be answered, and what becomes of that."""
+    """Return the reply subjects of the deliveries of three consumers, and the result of replying to each."""
     owner = await nats.connect(server.url, user="a", password="a")
     other = await nats.connect(server.url, user="b", password="b")
     js = owner.jetstream()
@@ -60,7 +60,7 @@ async def _scenario(server: Deployment) -> list[str]:
     await other.flush()
     controlled = ConsumerConfig(durable_name="push", deliver_subject="out", flow_control=True, idle_heartbeat=5)
     await js.add_consumer("S", controlled)
-    for _ in range(31):  # one of them asks whether the others have come
+    for _ in range(31):  # One of these is a flow control request.
         message = await pushed.next_msg(timeout=TIMEOUT_SECONDS)
         if message.reply.startswith("$JS.FC."):
             seen.append(_CHANGES.sub("", message.reply))
@@ -80,7 +80,7 @@ async def _scenario(server: Deployment) -> list[str]:
 @pytest.mark.long
 @pytest.mark.layouts("standalone", "cluster", "operator", "callout")
 def test_where_a_client_answers_is_told_alike(servers: Servers, flag: str, domain: str, place: str) -> None:
-    """Pulled, pushed over an import, unacknowledged or asked for flow control: the subject is the same, and works."""
+    """Reply subjects are equal and work for pulls, pushes over an import, consumers without acks and flow control."""
     config = flag + SHARED + (f"jetstream {{ domain: {domain} }}\n" if domain else "")
     with servers.pair(config) as pair:
         theirs, ours = (asyncio.run(_scenario(each)) for each in pair)

@@ -1,4 +1,4 @@
-"""Consumers that a server asks for because it copies: refjs makes the same of them as nats-server does."""
+"""refjs handles the consumers that mirrors and sources create in the same way as nats-server."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ COPYING: Final[dict[str, Json]] = {
 
 
 class Asked:
-    """What a server answered to those who copy."""
+    """A server's responses to the consumer requests of a mirror or source."""
 
     def __init__(self, server: Requester) -> None:
         self._server = server
@@ -39,14 +39,14 @@ class Asked:
         self.identities: list[bytes] = []
 
     def make(self, retention: str) -> None:
-        """Make the stream O anew, with three messages."""
+        """Create the stream O again, with three messages."""
         self._server.ask("STREAM.DELETE.O")
         self._server.ask("STREAM.CREATE.O", {"name": "O", "subjects": ["o"], "retention": retention})
         for number in range(3):
             self._server.request("o", b"%d" % number)
 
     def copy(self, identity: bytes = b"", **fields: Json) -> None:
-        """Ask for a consumer that copies, and remember what became of it."""
+        """Request a sourcing consumer, and record the response."""
         headers = b"NATS/1.0\r\nNats-Stream-Identity: %b\r\n\r\n" % identity if identity else b""
         body = json.dumps({"stream_name": "O", "config": {**COPYING, **fields}}).encode()
         shown = self._server.request("$JS.API.CONSUMER.CREATE.O.C", body, headers)
@@ -62,7 +62,7 @@ class Asked:
 
 
 def copy_all(asked: Asked) -> None:
-    """Copy from streams of every retention, again, and from a stream that is another one by now."""
+    """Request consumers on streams of every retention policy, repeatedly, and on a stream that was recreated."""
     for retention in ("limits", "interest", "workqueue"):
         asked.make(retention)
         asked.copy()
@@ -75,7 +75,7 @@ def copy_all(asked: Asked) -> None:
 
 @pytest.mark.req("CON-CFG-029", "CON-SRC-001", "CON-SRC-002", "CON-SRC-003", "CON-SRC-005")
 def test_consumers_that_copy(servers: Servers) -> None:
-    """Both servers answer those who copy alike, and each knows its streams by an identity that ends with them."""
+    """Both servers respond alike to sourcing consumers, and a recreated stream gets a new identity on each."""
     with servers.pair(reuse=True) as pair, connected(pair) as both:
         asked = [Asked(server) for server in both]
         for each in asked:

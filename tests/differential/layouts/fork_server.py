@@ -44,7 +44,7 @@ def _serve(home: str, log: str, arguments: list[str]) -> int:
 def main() -> None:
     """Fork servers until standard input is closed, and then kill those that still run."""
     os.setpgid(0, 0)
-    vars(profile)["DEFAULT"] = profile.profile(sys.argv[1])  # before the modules of the server read it
+    vars(profile)["DEFAULT"] = profile.profile(sys.argv[1])  # This must precede the server's imports.
     _preload()
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)  # The kernel reaps the servers.
     for line in sys.stdin:

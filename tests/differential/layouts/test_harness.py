@@ -19,7 +19,7 @@ def _next_server(deployment: Deployment) -> str:
 
 
 @pytest.mark.layouts(*FAMILIES[1:], "replicated", every=True, ci="hub3-leaf3-domains-natshub-restart-one")
-def test_the_layout_works(servers: Servers) -> None:
+def test_every_server_in_the_layout_can_publish_and_read(servers: Servers) -> None:
     """Clients reach every server in turn, and each of them can publish to one stream and read from it."""
     layout = servers.layout
     with servers.pair(reuse=True) as pair:
@@ -49,7 +49,7 @@ def test_restarts_replace_the_processes(servers: Servers) -> None:
             assert replaced == (["n1"] if restart is Restart.ONE else list(before))
 
 
-def test_the_choice_of_layouts(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_layout_choice_covers_all_layouts_and_can_be_overridden(monkeypatch: pytest.MonkeyPatch) -> None:
     """A test gets three layouts, many tests together get all of them, and ``REFJS_LAYOUTS`` overrides the choice."""
     monkeypatch.delenv("REFJS_LAYOUTS", raising=False)
     choices = [chosen(f"test {number}", (*FAMILIES, "replicated")) for number in range(600)]

@@ -1,4 +1,4 @@
-"""What is told of leaf nodes: messages that crossed, whose they are, and connections that ended."""
+"""Leaf node statistics: the messages that crossed a link, their accounts, and closed connections."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ HUB: Final = 'server_name: HUB\nhttp: "127.0.0.1:-1"\nleafnodes { listen: "127.0
 LEAF: Final = 'server_name: LEAF\nhttp: "127.0.0.1:-1"\nleafnodes { remotes: [{ url: "nats-leaf://127.0.0.1:%s" }] }\n'
 PAGES: Final = ("/connz?sort=bytes_to", "/accstatz", "/leafz")
 BY_MAKE: Final = frozenset(("subscriptions", "compression", "authorized_user"))
-"""What depends on what a server serves by subscriptions, and on compression, which refjs does not have."""
+"""Fields that depend on a server's internal subscriptions, or on compression, which refjs does not support."""
 
 
 def told(hub: ServerProcess, leaf: ServerProcess) -> list[Json]:
-    """Return what both tell after messages went both ways, and what the hub tells once the leaf is gone."""
+    """Return the pages of both servers after traffic in both directions, and the hub's after the leaf has left."""
     wait_for(hub, "/leafz", "leafnodes", 1)
     below, above = Client(leaf, b"below"), Client(hub, b"above")
     below.say(b"SUB down 1\r\n")
@@ -47,7 +47,7 @@ def told(hub: ServerProcess, leaf: ServerProcess) -> list[Json]:
 
 
 def wait_for_interest(*servers: ServerProcess) -> None:
-    """Wait until each server knows what is wanted on the other side."""
+    """Wait until each server knows the subscriptions of the other."""
     for server in servers:
         for _ in range(500):
             (leaf,) = json.loads(fetch(server, "/leafz?subs=1").body)["leafs"]
@@ -56,15 +56,15 @@ def wait_for_interest(*servers: ServerProcess) -> None:
 
 
 def without(value: Json, names: frozenset[str]) -> Json:
-    """Return ``value`` without the members that bear one of ``names``."""
+    """Return ``value`` without the fields in ``names``."""
     if isinstance(value, dict):
         return {name: without(member, names) for name, member in value.items() if name not in names}
     return [without(item, names) for item in value] if isinstance(value, list) else value
 
 
 @pytest.mark.req("EVT-MON-013", "EVT-MON-012", "EVT-MON-003", "EVT-MON-010")
-def test_figures_of_leaf_nodes() -> None:
-    """Hub and leaf show the connection between them, what crossed it, and that it ended."""
+def test_leaf_node_statistics_match_nats_server() -> None:
+    """The hub and the leaf report their connection, its traffic and its closure."""
     seen: list[Json] = []
     for kind in (RealServer, FollowingServer):
         with kind(config=HUB, jetstream=False) as hub:

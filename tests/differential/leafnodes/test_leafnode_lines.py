@@ -1,4 +1,4 @@
-"""The leaf protocol line by line: a stranger on the leaf node port hears the same from refjs and nats-server."""
+"""The leaf node protocol line by line: a raw client gets the same responses from refjs and nats-server."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ accounts: {B: {
 }}
 """
 CHANCE = ("server_id", "git_commit", "go", "port", "ip", "client_id", "nonce", "leafnode_urls")
-"""What INFO says differently each time."""
+"""The INFO fields that vary between runs."""
 
 
 def connect(user: str = "all", **options: object) -> bytes:
@@ -104,13 +104,13 @@ CASES = [
 
 @pytest.fixture(scope="module", name="hubs")
 def _hubs() -> Iterator[tuple[Side, Side]]:
-    """Give a hub of each kind."""
+    """Yield a refjs hub and a nats-server hub."""
     with RefjsSide(HUB) as ours, RealSide(HUB) as real:
         yield ours, real
 
 
 def talk(hub: Side, sent: bytes) -> list[object]:
-    """Return what ``hub`` says to ``sent`` and a PING, and whether it closes."""
+    """Return the response of ``hub`` to ``sent`` and a PING, and whether it closes the connection."""
     with socket.create_connection(("127.0.0.1", hub.leaf_port), timeout=SECONDS) as connection:
         heard = b""
         while b"\r\n" not in heard:
@@ -128,7 +128,7 @@ def talk(hub: Side, sent: bytes) -> list[object]:
 
 
 def said(heard: bytes) -> list[object]:
-    """Return the lines without what is chance, and without the server's own interest and pings."""
+    """Return the lines without variable fields, and without the server's own subscriptions and pings."""
     lines: list[object] = []
     for line in heard.decode().split("\r\n"):
         if line.startswith("INFO "):
@@ -145,16 +145,16 @@ def said(heard: bytes) -> list[object]:
     "LEAF-PRM-001", "LEAF-PRM-005", "LEAF-MSG-001", "LEAF-INT-003",
 )  # fmt: skip
 @pytest.mark.parametrize("sent", CASES)
-def test_a_stranger_hears_the_same_from_both(hubs: tuple[Side, Side], sent: bytes) -> None:
-    """The same lines come, and the same connections close."""
+def test_raw_leaf_protocol_responses_match_nats_server(hubs: tuple[Side, Side], sent: bytes) -> None:
+    """Both servers send the same lines and close the same connections."""
     ours, real = hubs
     assert talk(ours, sent) == talk(real, sent)
 
 
 @pytest.mark.peer
 @pytest.mark.req("LEAF-AUT-002")
-def test_one_leaf_too_many_is_refused(hubs: tuple[Side, Side]) -> None:
-    """While one is there, another of the same account hears that there are too many."""
+def test_leaf_over_the_account_connection_limit_is_rejected(hubs: tuple[Side, Side]) -> None:
+    """While one leaf is connected, a second leaf of the same account gets the error for too many connections."""
     answers = []
     for hub in hubs:
         with socket.create_connection(("127.0.0.1", hub.leaf_port), timeout=SECONDS) as first:

@@ -1,4 +1,4 @@
-"""What monitoring shows of a link is the same from refjs and from the released server, as hub and as leaf."""
+"""Monitoring shows a leaf node connection in the same way on refjs and nats-server, as hub and as leaf."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def page(side: Side, name: str) -> dict[str, Any]:
 
 
 async def talk(hub: Side, leaf: Side) -> None:
-    """Let one request go each way."""
+    """Send one request in each direction."""
     async with connected(hub) as above, connected(leaf) as below:
         await answer(above, "svc.hub", b"yes")
         await answer(below, "svc.leaf", b"yes")
@@ -60,6 +60,6 @@ def looked_at(kind: Kind) -> list[object]:
 
 @pytest.mark.peer
 @pytest.mark.req("EVT-MON-013", "EVT-MON-008")
-def test_the_pages_show_links_alike() -> None:
-    """Names, counters and keys of ``/leafz``, and the numbers of links on other pages."""
+def test_monitoring_pages_show_leaf_links_like_nats_server() -> None:
+    """``/leafz`` has the same names, counters and keys, and other pages have the same link counts."""
     assert looked_at(RefjsSide) == looked_at(RealSide)

@@ -1,4 +1,4 @@
-"""The leaf node block read again by both servers: what it changes, and what the log says of it."""
+"""Reloading the ``leafnodes`` block has the same effects and log lines on both servers."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def configuration(*remotes: str, more: str = "") -> str:
 
 
 def said_since(server: ServerProcess, start: int, signs: tuple[str, ...]) -> bool:
-    """Tell whether the log, from ``start`` on, comes to say that the reload is done, and all of ``signs``."""
+    """Wait until the log from ``start`` shows the end of the reload and all ``signs``. Return whether it did."""
     deadline = time.monotonic() + SECONDS
     while DONE.search(server.log[start:]) is None or any(sign not in server.log[start:] for sign in signs):
         if time.monotonic() > deadline:
@@ -36,7 +36,7 @@ def said_since(server: ServerProcess, start: int, signs: tuple[str, ...]) -> boo
 
 
 def played(kind: type[FollowingServer | RealServer], one: int, two: int) -> list[list[str]]:
-    """Return what the log of a leaf of ``kind`` says of each reload, ports as hubs' names."""
+    """Return the log lines of a leaf of ``kind`` for each reload, with ports replaced by the hubs' names."""
     first, second = (f'{{url: "nats-leaf://127.0.0.1:{port}"%s}}' for port in (one, two))
     steps = [
         (configuration(first % "", second % ""), (OPENED,)),
@@ -61,15 +61,15 @@ def played(kind: type[FollowingServer | RealServer], one: int, two: int) -> list
 
 @pytest.mark.peer
 @pytest.mark.req("CFG-RLD-002", "CFG-RLD-004")
-def test_remotes_come_and_go_with_a_reload() -> None:
-    """Remotes are added, disabled, enabled and removed; what may not change is refused in the same words."""
+def test_reload_adds_and_removes_remotes_like_nats_server() -> None:
+    """Remotes are added, disabled, enabled and removed. A forbidden change gets the same error on both servers."""
     with RealSide(HUB.replace("HUB", "one")) as one, RealSide(HUB.replace("HUB", "two")) as two:
         ours = played(FollowingServer, one.leaf_port, two.leaf_port)
         real = played(RealServer, one.leaf_port, two.leaf_port)
         said, heard = (
             [sorted(re.sub(r"lid:\d+|, Host: \S+", "", line) for line in lines) for lines in each]
             for each in (ours, real)
-        )  # nats-server tells of several remotes in any order, and since 2.15.3 of their addresses
+        )  # nats-server logs remotes in any order, and includes their addresses since 2.15.3.
         assert said == heard
 
 

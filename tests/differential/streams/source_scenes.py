@@ -1,4 +1,4 @@
-"""Scenes of copying between streams, played alike on refjs and on the real server."""
+"""Scenes with mirrors and sources, which run in the same way on refjs and on nats-server."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _SOME_TIME_AGO: Final = "2020-01-01T00:00:00Z"
 
 @final
 class Stage:
-    """A server with streams that copy from one another; ``seen`` is what is compared."""
+    """A server with streams that copy from one another. ``seen`` holds the observations to compare."""
 
     def __init__(self, server: Requester) -> None:
         self.server = server
@@ -35,17 +35,17 @@ class Stage:
         self.note(self.server.ask(f"STREAM.UPDATE.{name}", {"name": name, **config}))
 
     def note(self, answer: Fields) -> None:
-        """Note an error, or the configuration that an answer shows."""
+        """Record the error or the configuration in a response."""
         self.seen.append(answer.get("error") or answer.get("config"))
 
     def publish(self, subject: str, body: str = "", **named: str) -> None:
-        """Publish a message with headers, and note the answer."""
+        """Publish a message with headers, and record the response."""
         pairs = [(name.replace("_", "-").encode(), value.encode()) for name, value in named.items()]
         block = headers.build(b"", pairs) if pairs else b""
         self.seen.append(self.server.request(subject, body.encode(), block).decode())
 
     def await_messages(self, name: str, count: int, last_seq: int) -> None:
-        """Wait until a stream holds ``count`` messages up to ``last_seq``, or long enough."""
+        """Wait until a stream holds ``count`` messages up to ``last_seq``, or until the timeout."""
         deadline = time.monotonic() + _TIMEOUT_SECONDS
         while time.monotonic() < deadline:
             state = self.server.ask(f"STREAM.INFO.{name}")["state"]
@@ -56,7 +56,7 @@ class Stage:
         self.seen.append(f"{name} never had {count} messages up to {last_seq}")
 
     def await_consumers(self, name: str, count: int) -> None:
-        """Wait until a stream has ``count`` consumers, or long enough."""
+        """Wait until a stream has ``count`` consumers, or until the timeout."""
         deadline = time.monotonic() + _TIMEOUT_SECONDS
         while time.monotonic() < deadline:
             if self.server.ask(f"CONSUMER.NAMES.{name}")["total"] == count:
@@ -65,20 +65,20 @@ class Stage:
         self.seen.append(f"{name} never had {count} consumers")
 
     def await_errors(self, mirror: str, sourcing: str) -> None:
-        """Wait until two streams tell why they cannot copy, or long enough."""
+        """Wait until both streams report why they cannot copy, or until the timeout."""
         deadline = time.monotonic() + _TIMEOUT_SECONDS
         for name, field in ((mirror, "mirror"), (sourcing, "sources")):
             while "error" not in str(self.server.ask(f"STREAM.INFO.{name}")[field]) and time.monotonic() < deadline:
                 time.sleep(_POLL_SECONDS)
 
     def show(self, *names: str) -> None:
-        """Note what streams hold and how the copying goes."""
+        """Record the contents of the streams and the state of their mirrors and sources."""
         for name in names:
             info = self.server.ask(f"STREAM.INFO.{name}", {"deleted_details": True})
             state = info["state"]
             assert isinstance(state, dict), info
             shown = {key: value for key, value in state.items() if not key.endswith("_ts")}
-            if not state["messages"]:  # of an empty stream 2.15.1 now and then tells that 0 is deleted
+            if not state["messages"]:  # 2.15.1 sometimes lists sequence 0 as deleted in an empty stream.
                 shown = {key: value for key, value in shown.items() if "deleted" not in key}
             self.seen.append(shown)
             sources = info.get("sources", [])
@@ -90,7 +90,7 @@ class Stage:
             self.seen += [self.message(name, seq) for seq in range(first, last + 1)]
 
     def message(self, name: str, seq: int) -> Json:
-        """Return a stored message, but for its time and for who its origin is."""
+        """Return a stored message without its timestamp and its origin's identity."""
         found = self.server.ask(f"STREAM.MSG.GET.{name}", {"seq": seq}).get("message")
         if not isinstance(found, dict):
             return None
@@ -99,14 +99,14 @@ class Stage:
 
 
 def _lasting(info: Json) -> Json:
-    """Return what an info of an origin says beside what changes from moment to moment."""
+    """Return the info of a mirror or source without the fields that change over time."""
     if not isinstance(info, dict):
         return info
     return {key: value for key, value in info.items() if key not in ("active", "lag")}
 
 
 def _origin(stage: Stage) -> None:
-    """Make an origin with six messages, of which the second is gone."""
+    """Create an origin with six messages, of which the second is deleted."""
     stage.make("O", subjects=["o.>"], allow_rollup_hdrs=True, allow_msg_ttl=True)
     stage.publish("o.a", "1")
     stage.publish("o.b", "2")
@@ -118,7 +118,7 @@ def _origin(stage: Stage) -> None:
 
 
 def mirrors(stage: Stage) -> None:
-    """Mirror with filters, transforms and starts."""
+    """Mirror with filters, transforms and start positions."""
     _origin(stage)
     forms: dict[str, tuple[Fields, int, int]] = {
         "M0": ({}, 4, 6),
@@ -140,7 +140,7 @@ def mirrors(stage: Stage) -> None:
 
 
 def empty_origins(stage: Stage) -> None:
-    """Mirror what has nothing to copy, or nothing any more: a mirror goes on where its origin will."""
+    """Mirror empty and purged origins. A mirror continues at its origin's next sequence."""
     stage.make("N", subjects=["n"], first_seq=10)
     stage.make("P", subjects=["p"])
     for _ in range(3):
@@ -166,7 +166,7 @@ def empty_origins(stage: Stage) -> None:
 
 
 def mirror_options(stage: Stage) -> None:
-    """Mirror into streams that have limits and functions of their own."""
+    """Mirror into streams that have their own limits and features."""
     _origin(stage)
     forms: dict[str, tuple[Fields, int]] = {
         "M0": ({"max_msgs": 2}, 2),
@@ -185,7 +185,7 @@ def mirror_options(stage: Stage) -> None:
 
 
 def sources(stage: Stage) -> None:
-    """Copy one origin in several forms, and from a copy."""
+    """Source one origin in several ways, and source a copy of it."""
     _origin(stage)
     forms: dict[str, tuple[Fields, int]] = {
         "S0": ({}, 4),
@@ -208,7 +208,7 @@ def sources(stage: Stage) -> None:
 
 
 def source_options(stage: Stage) -> None:
-    """Copy into streams that have limits and functions of their own."""
+    """Source into streams that have their own limits and features."""
     _origin(stage)
     forms: dict[str, tuple[Fields, int, int]] = {
         "S0": ({"max_msgs": 2}, 2, 4),
@@ -225,7 +225,7 @@ def source_options(stage: Stage) -> None:
 
 
 def duplicates(stage: Stage) -> None:
-    """Copy messages with the same ids from two origins."""
+    """Copy messages with the same IDs from two origins."""
     for name in ("O", "Q"):
         stage.make(name, subjects=[f"{name}.*"])
         for number in range(3):
@@ -243,7 +243,7 @@ def duplicates(stage: Stage) -> None:
 
 
 def full_streams(stage: Stage) -> None:
-    """Hold up what a full stream does not take, until there is room."""
+    """Source into a full stream, which delays the messages until it has room."""
     _origin(stage)
     stage.make("S", sources=[{"name": "O"}], discard="new", max_msgs=3)
     stage.await_messages("S", 3, 3)
@@ -253,7 +253,7 @@ def full_streams(stage: Stage) -> None:
 
 
 def promotion(stage: Stage) -> None:
-    """Make an ordinary stream of a mirror, and nothing else of it."""
+    """Promote a mirror to an ordinary stream, and try other updates of its ``mirror`` setting."""
     _origin(stage)
     stage.make("M", mirror={"name": "O"})
     stage.await_messages("M", 4, 6)
@@ -267,7 +267,7 @@ def promotion(stage: Stage) -> None:
 
 
 def changed_sources(stage: Stage) -> None:
-    """Add a source, take it away and add it again."""
+    """Add a source, remove it and add it again."""
     for name in ("O", "Q"):
         stage.make(name, subjects=[f"{name}.*"])
         stage.publish(f"{name}.1", "first")
@@ -299,7 +299,7 @@ def purged_mirrors(stage: Stage) -> None:
 
 
 def missing_origins(stage: Stage) -> None:
-    """Say of an origin that is not there that it is not there."""
+    """Copy from an origin that does not exist, which is reported as an error."""
     stage.make("M", mirror={"name": "NIX"})
     stage.make("S", sources=[{"name": "NIX", "filter_subject": "a"}])
     stage.await_errors("M", "S")
@@ -307,7 +307,7 @@ def missing_origins(stage: Stage) -> None:
 
 
 def consumers_of_others(stage: Stage) -> None:
-    """Copy by consumers that were made beforehand: only by those that are acknowledged by flow control."""
+    """Copy through existing consumers. Only those with the ack policy ``flow_control`` are accepted."""
     stage.make("O", subjects=["o"])
     stage.publish("o", "1")
     push: Fields = {"flow_control": True, "idle_heartbeat": 10**9}
@@ -328,7 +328,7 @@ def consumers_of_others(stage: Stage) -> None:
 
 
 def kept_until_copied(stage: Stage) -> None:
-    """Copy from streams that keep messages only until somebody has them."""
+    """Copy from interest and work queue streams, which keep messages only until they are consumed."""
     for retention in ("interest", "workqueue"):
         name = retention[:1].upper()
         stage.make(name, subjects=[f"{name}.*"], retention=retention)
@@ -347,7 +347,7 @@ def kept_until_copied(stage: Stage) -> None:
 
 
 def counters(stage: Stage) -> None:
-    """Add up counters of several streams, and of sums."""
+    """Aggregate the counters of several streams, and aggregate those sums."""
     for name in ("A", "B"):
         stage.make(name, subjects=[f"{name}.*"], allow_msg_counter=True)
         for increment in ("5", "+7"):
@@ -374,7 +374,7 @@ def counters(stage: Stage) -> None:
 
 
 def republished_copies(stage: Stage) -> None:
-    """Publish once more what was copied: others take what was mirrored, and refuse what came from a source."""
+    """Republish copied messages. Other streams accept mirrored messages and reject sourced ones."""
     stage.make("O", subjects=["o.>"])
     for name, kind in (("M", "mirror"), ("S", "sources")):
         origin: Json = {"name": "O"} if kind == "mirror" else [{"name": "O"}]
@@ -390,7 +390,7 @@ def republished_copies(stage: Stage) -> None:
 
 
 def mapped_copies(stage: Stage) -> None:
-    """Rename copies by every function that does not draw lots."""
+    """Transform the subjects of copies with every function that is not random."""
     stage.make("O", subjects=["o.>"])
     for subject in ("o.a.b-c-d", "o.long-name.x", "o.12.-"):
         stage.publish(subject)
@@ -410,7 +410,7 @@ def mapped_copies(stage: Stage) -> None:
 
 
 def recreated_origins(stage: Stage) -> None:
-    """Delete origins and create them anew: a source begins anew as well, a mirror waits for its sequence."""
+    """Delete and recreate origins. A source starts again, and a mirror waits for its next sequence."""
     stage.make("O", subjects=["o"])
     for _ in range(3):
         stage.publish("o", "old")
@@ -422,7 +422,7 @@ def recreated_origins(stage: Stage) -> None:
     stage.make("O", subjects=["o"])
     for _ in range(4):
         stage.publish("o", "new")
-    for _ in range(4):  # each as long as is waited for anything else
+    for _ in range(4):  # Each round waits for the ordinary timeout.
         stage.await_messages("S", 7, 7)
     stage.await_messages("M", 4, 4)
     stage.seen = [each for each in stage.seen if "never had" not in str(each)]

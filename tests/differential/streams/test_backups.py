@@ -1,4 +1,4 @@
-"""Backups: both servers answer alike, and each restores what the other one wrote."""
+"""Backups: both servers give the same responses, and each restores the other's backups."""
 
 from __future__ import annotations
 
@@ -50,11 +50,11 @@ REQUESTS: Final[list[tuple[str, bytes]]] = [
 ]
 
 _TIMES: Final = re.compile(r', "(last_active|last_ts|ts|created)": "[^"]*"|, "pause_remaining": \d+')
-"""What tells when something happened on a server."""
+"""Matches the fields that depend on the time."""
 
 
 def _upload(requester: Requester, name: str, config: Json, backup: bytes) -> dict[str, Json]:
-    """Restore ``backup`` as the stream ``name`` and return the answer to its end."""
+    """Restore ``backup`` as the stream ``name``, and return the final response."""
     answer = requester.ask(f"STREAM.RESTORE.{name}", {"config": config, "state": {}})
     target = answer["deliver_subject"]
     assert isinstance(target, str)
@@ -78,8 +78,8 @@ def _download(requester: Requester, name: str) -> bytes:
 
 
 @pytest.mark.req("STR-SNAP-001", "STR-RST-001", "ERR-10015", "ERR-10130")
-def test_requests_are_answered_alike() -> None:
-    """What cannot be backed up or restored is refused in the same words."""
+def test_invalid_backup_and_restore_requests_get_the_same_errors() -> None:
+    """An impossible backup or restore is rejected with the same message on both servers."""
     answers: list[list[str]] = []
     for server in (RealServer(), FollowingServer()):
         with server as process, Requester((process.host, process.port)) as requester:
@@ -91,7 +91,7 @@ def test_requests_are_answered_alike() -> None:
 
 
 def _broken() -> list[tuple[str, bytes]]:
-    """Return uploads that are no backup, by the names of their streams."""
+    """Return invalid backups, each with the name of its stream."""
 
     def record(name: bytes, seq: int, data: bytes) -> bytes:
         return write_record(name, 1, seq, 0, data)
@@ -113,8 +113,8 @@ def _broken() -> list[tuple[str, bytes]]:
 
 
 @pytest.mark.req("STR-RST-002", "ERR-10062")
-def test_broken_backups_are_refused_alike() -> None:
-    """Whatever is no backup is refused in the same words, when it has come to its end."""
+def test_corrupt_backups_get_the_same_errors() -> None:
+    """An invalid backup is rejected with the same message after its last chunk."""
     answers: list[list[Json]] = []
     for server in (RealServer(), FollowingServer()):
         with server as process, Requester((process.host, process.port)) as requester:
@@ -124,8 +124,8 @@ def test_broken_backups_are_refused_alike() -> None:
 
 
 @pytest.mark.req("STR-RST-002")
-def test_what_stands_in_the_way_of_a_restored_stream_is_told_alike() -> None:
-    """Subjects that are taken, and replicas that there are not, are noticed when the backup has come."""
+def test_conflicting_restore_config_gets_the_same_errors() -> None:
+    """Overlapping subjects and too many replicas are detected after the backup has been uploaded."""
     answers: list[list[Json]] = []
     for server in (RealServer(), FollowingServer()):
         with server as process, Requester((process.host, process.port)) as requester:
@@ -136,7 +136,7 @@ def test_what_stands_in_the_way_of_a_restored_stream_is_told_alike() -> None:
 
 
 def _fill(requester: Requester) -> None:
-    """Make a stream with messages of all kinds, and consumers that stand at different places."""
+    """Create a stream with all kinds of messages, and consumers at different positions."""
     requester.ask("STREAM.CREATE.S", {**CONFIG, "allow_msg_ttl": True})
     block = headers.build(b"", [(b"Nats-TTL", b"1h"), (b"X", b"y")])
     for number in range(12):
@@ -159,7 +159,7 @@ def _fill(requester: Requester) -> None:
 
 
 def _described(requester: Requester, name: str) -> object:
-    """Return all that can be asked of a stream and its consumers, but for times when something happened."""
+    """Return the full state of a stream and its consumers, without activity timestamps."""
     messages = [requester.ask(f"STREAM.MSG.GET.{name}", {"seq": seq}) for seq in range(1, 13)]
     listed = requester.ask(f"CONSUMER.LIST.{name}")["consumers"]
     assert isinstance(listed, list)
@@ -171,8 +171,8 @@ def _described(requester: Requester, name: str) -> object:
 @pytest.mark.parametrize("directions", ["real to refjs", "refjs to real", "refjs to refjs"])
 @pytest.mark.req("STR-SNAP-001", "STR-SNAP-003", "STR-SNAP-004", "STR-SNAP-005", "STR-RST-001", "STR-RST-003")
 @pytest.mark.long
-def test_each_server_restores_what_the_other_wrote(directions: str) -> None:
-    """Messages, sequences, times, consumers and where they stand are the same on the other side."""
+def test_each_server_restores_the_others_backup(directions: str) -> None:
+    """Messages, sequences, timestamps, consumers and their positions are the same after the restore."""
     kinds: dict[str, type[RealServer | FollowingServer]] = {"real": RealServer, "refjs": FollowingServer}
     source, target = [kinds[name] for name in directions.split(" to ")]
     with source() as one, target() as other:
@@ -197,8 +197,8 @@ def _check_direction(one: ServerProcess, other: ServerProcess) -> None:
 
 
 @pytest.mark.req("EVT-ADV-010", "EVT-ADV-011")
-def test_backups_are_told_alike() -> None:
-    """Both servers say with the same fields, in the same order, when a backup begins and ends, and a restore too."""
+def test_backup_and_restore_advisories_match_nats_server() -> None:
+    """The advisories for the start and end of a backup or restore have the same fields in the same order."""
     reported: list[list[object]] = []
     for server in (RealServer(), FollowingServer()):
         with server as process, Requester((process.host, process.port)) as requester:
@@ -215,7 +215,7 @@ def test_backups_are_told_alike() -> None:
 
 
 def _until(requester: Requester, last: bytes) -> tuple[list[object], bytes]:
-    """Return subjects and fields of the advisories up to ``last``, and the answer that came meanwhile."""
+    """Return the subjects and fields of the advisories up to ``last``, and the response that arrived meanwhile."""
     found: list[object] = []
     answer = b""
     while not (answer and found and str(found[-1]).find(last.decode()) >= 0):

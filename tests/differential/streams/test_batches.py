@@ -1,4 +1,4 @@
-"""Atomic batches: whatever is published, both servers take, refuse and store the same (STR-BAT)."""
+"""Atomic batches: both servers accept, reject and store the same messages (STR-BAT)."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def _small(servers: Servers) -> Iterator[Pair]:
 @final
 @dataclass(frozen=True)
 class Message:
-    """One message of a batch, or, without ``batch``, a plain one."""
+    """One message of a batch, or a plain message if ``batch`` is empty."""
 
     batch: str = ""
     sequence: str = ""
@@ -112,7 +112,7 @@ def whole_batches(draw: st.DrawFn) -> list[Message]:
 
 
 def play(server: Requester, config: dict[str, object], messages: list[Message]) -> list[object]:
-    """Publish on a new stream; return every answer, and what is stored in the end."""
+    """Publish to a new stream. Return every response and the stream's final contents."""
     server.ask("STREAM.DELETE.B")
     body = {"name": "B", "subjects": ["b.>"], "storage": "memory", **config}
     assert "error" not in server.ask("STREAM.CREATE.B", body)  # type: ignore[arg-type] # JSON all the way down
@@ -135,7 +135,7 @@ def play(server: Requester, config: dict[str, object], messages: list[Message]) 
 @settings(max_examples=150, suppress_health_check=list(HealthCheck))
 @given(config=st.sampled_from(STREAMS), messages=st.lists(st.one_of(whole_batches(), st.lists(MESSAGES)), max_size=4))
 def test_any_batches(pair: Pair, config: dict[str, object], messages: list[list[Message]]) -> None:
-    """Of any messages, in batches and beside them, both servers answer each alike and store the same."""
+    """For any mix of batched and plain messages, both servers give the same responses and store the same data."""
     flat = [message for part in messages for message in part]
     there, here = (play(server, config, flat) for server in pair)
     assert here == there
@@ -144,7 +144,7 @@ def test_any_batches(pair: Pair, config: dict[str, object], messages: list[list[
 @pytest.mark.req("STR-BAT-005")
 @pytest.mark.parametrize("end", ["1", "eob"])
 def test_the_length_is_asked_once(pair: Pair, end: str) -> None:
-    """What was short enough when it came is stored: after an update, and with the header that an end adds."""
+    """A message that fitted on arrival is stored, even after an update or with the header that a commit adds."""
     config = {"name": "L", "subjects": ["l.>"], "storage": "memory", "allow_atomic": True, "max_msg_size": 300}
     seen: list[list[object]] = []
     for server in pair:
@@ -168,8 +168,8 @@ _COMMITS: Final = ("", "1", "eob", "EOB", "x")
 @pytest.mark.layouts("standalone")  # Its 3,000 requests would take half a minute in each other layout.
 @pytest.mark.parametrize("taken", range(4))
 @pytest.mark.long
-def test_a_message_at_any_place(small: Pair, taken: int) -> None:
-    """Whatever place and end a message names, in a batch of up to its limit, it and the next are answered alike."""
+def test_every_batch_sequence_and_commit_value_matches_nats_server(small: Pair, taken: int) -> None:
+    """For any sequence and commit value in a batch up to its limit, the message and the next get equal responses."""
     begun = [Message("b", str(position)) for position in range(1, taken + 1)]
     after = [Message("b", str(taken + 1), "1"), Message("b", str(taken + 2), "eob")]
     for sequence, commit in itertools.product(_SEQUENCES, _COMMITS):

@@ -1,4 +1,4 @@
-"""Streams restored into a cluster: three servers of either kind answer alike, whichever of them is asked."""
+"""Restores into a cluster of three give the same responses on refjs and nats-server, whichever server is asked."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ REFUSED: Final[list[Json]] = [
     {"subjects": ["q"], "placement": {"cluster": "zz"}},
     {"subjects": ["a..b"]},
 ]
-"""Configurations of which no stream can be in a cluster of three without tags."""
+"""Configurations that no stream can have in a cluster of three servers without tags."""
 
 DURING: Final = (
     ("STREAM.INFO.H", b""),
@@ -34,11 +34,11 @@ DURING: Final = (
     ("STREAM.CREATE.I", b'{"name":"I","subjects":["h"]}'),
     ("STREAM.RESTORE.H", b'{"config":{"subjects":["h"]},"state":{}}'),
 )
-"""What is asked of a stream while it is restored."""
+"""The requests that are sent for a stream during its restore."""
 
 
 def _until(found: Callable[[], bool]) -> None:
-    """Wait until something is so."""
+    """Wait until ``found`` returns true."""
     deadline = time.monotonic() + TIMEOUT_SECONDS
     while not found():
         assert time.monotonic() < deadline
@@ -46,7 +46,7 @@ def _until(found: Callable[[], bool]) -> None:
 
 
 def _await_cluster(requester: Requester) -> None:
-    """Return when streams can be kept by all three servers; until then there may be no answer at all."""
+    """Wait until an R3 stream can be created. Before that, requests may get no response at all."""
 
     def works() -> bool:
         wanted = b'{"name":"E","subjects":["e"],"num_replicas":3}'
@@ -69,14 +69,14 @@ def _invite(requester: Requester, name: str, replicas: int) -> str:
 
 
 def _feed(requester: Requester, target: str, backup: bytes) -> None:
-    """Send a backup, once the subject for it is known at the server that we ask."""
+    """Upload a backup, after the server that the client is connected to knows the restore subject."""
     _until(lambda: requester.request(target, backup[:200]) == b"")
     for at in range(200, len(backup), 500):
         assert requester.request(target, backup[at : at + 500]) == b""
 
 
 def _restored(requester: Requester, name: str, replicas: int) -> object:
-    """Restore a stream and return what there is then, but for times and for who keeps it."""
+    """Restore a stream and return its state, without timestamps and placement."""
     target = _invite(requester, name, replicas)
     _feed(requester, target, BACKUP)
     end: dict[str, Json] = json.loads(requester.request(target))
@@ -85,7 +85,7 @@ def _restored(requester: Requester, name: str, replicas: int) -> object:
     consumer: dict[str, Json] = {}
 
     def complete() -> bool:
-        listed = requester.ask(f"CONSUMER.LIST.{name}")["consumers"]  # who is asked too early for one never answers
+        listed = requester.ask(f"CONSUMER.LIST.{name}")["consumers"]  # A premature info request gets no reply.
         for each in listed if isinstance(listed, list) else []:
             if isinstance(each, dict) and each["name"] == "C":
                 consumer.update(each)
@@ -96,7 +96,7 @@ def _restored(requester: Requester, name: str, replicas: int) -> object:
 
 
 def _play(cluster: ClusterProcesses) -> list[object]:
-    """Return what a client of each server is told."""
+    """Return the responses that a client of each server receives."""
     said: list[object] = []
     for name, server in cluster.servers.items():
         with Requester((server.host, server.port)) as requester:
@@ -114,8 +114,8 @@ def _play(cluster: ClusterProcesses) -> list[object]:
 
 @pytest.mark.req("STR-RST-004", "STR-RST-001", "STR-RST-002", "STR-RST-003")
 @pytest.mark.long
-def test_clusters_restore_alike() -> None:
-    """Streams with one replica and with three, asked for anywhere; what is refused, and what is seen meanwhile."""
+def test_restore_into_a_cluster_matches_nats_server() -> None:
+    """R1 and R3 restores through any server give the same results, errors and intermediate responses."""
     kinds: tuple[type[ServerProcess], ...] = (RealServer, FollowingServer)
     said: list[list[object]] = []
     for kind in kinds:

@@ -1,4 +1,4 @@
-"""Direct reads: single messages, batches, and the last of many subjects are answered with the same bytes."""
+"""Direct gets of single messages, batches and the last message of many subjects return the same bytes."""
 
 from __future__ import annotations
 
@@ -95,7 +95,7 @@ def _fill(requester: Requester, storage: str) -> dict[str, str]:
 
 
 def _read(requester: Requester, body: Body, times: dict[str, str]) -> list[bytes]:
-    """Return everything that answers a request: one message, or all up to a status."""
+    """Return all responses to a request: one message, or all messages up to a status."""
     asked = {name: times.get(value, value) if isinstance(value, str) else value for name, value in body.items()}
     requester.publish("$JS.API.DIRECT.GET.D", b"_R.direct", json.dumps(asked).encode())
     answers: list[bytes] = []
@@ -115,7 +115,7 @@ def _read(requester: Requester, body: Body, times: dict[str, str]) -> list[bytes
     "STR-DIR-009", "STR-DIR-010", "STR-DIR-011", "STR-DIR-012", "STR-SEQ-006",
 )  # fmt: skip
 def test_direct_reads_are_answered_alike(servers: Servers, storage: str) -> None:
-    """Every form of a direct read gives the same messages, the same headers and the same end."""
+    """Every form of direct get gives the same messages, headers and final status."""
     requests = SINGLE + CONFLICTS + BATCHES + MANY
     read: list[list[list[bytes]]] = []
     with servers.pair(reuse=True) as pair, connected(pair) as both:
@@ -141,7 +141,7 @@ def test_a_direct_get_by_subject_accepts_only_fields_that_select_nothing(servers
 
 @pytest.mark.req("STR-DIR-010")
 def test_too_many_subjects_are_refused_alike(servers: Servers) -> None:
-    """The last of 1024 subjects may be read at once, that of one more may not."""
+    """One request can read the last messages of 1024 subjects, but not of 1025."""
     ends: list[list[bytes]] = []
     with servers.pair(reuse=True) as pair, connected(pair) as both:
         for requester in both:

@@ -1,4 +1,4 @@
-"""Fast ingest: whatever is published, both servers acknowledge, complain and store the same (STR-FST)."""
+"""Fast batches: both servers acknowledge, reject and store the same messages (STR-FST)."""
 
 from __future__ import annotations
 
@@ -39,13 +39,13 @@ class Step:
 
     @property
     def reply(self) -> bytes:
-        """The reply subject that says all this."""
+        """The reply subject that encodes these fields."""
         return f"R.{self.batch}.{self.flow}.{self.mode}.{self.seq}.{self.operation}.$FI".encode()
 
 
 @final
 class Player:
-    """A client that publishes on one stream and hears every answer, in order."""
+    """A client that publishes to one stream and receives every response in order."""
 
     def __init__(self, server: Deployment) -> None:
         self._api = Requester((server.host, server.port))
@@ -63,7 +63,7 @@ class Player:
         self._socket.close()
 
     def play(self, config: dict[str, object], steps: list[Step]) -> list[object]:
-        """Return what a new stream answers to ``steps``, and its state in the end."""
+        """Return the responses of a new stream to ``steps``, and its final state."""
         self._api.ask("STREAM.DELETE.B")
         body = json.dumps({"name": "B", "subjects": ["b"], "storage": "memory", **config}).encode()
         assert "error" not in self._api.ask("STREAM.CREATE.B", body)
@@ -80,7 +80,7 @@ class Player:
         return [*seen, state["messages"], state["last_seq"]]
 
     def _until_barrier(self) -> Iterator[tuple[bytes, bytes]]:
-        """Return the answers that come before that to a message which the stream refuses in its turn."""
+        """Yield the responses that precede the one to a barrier message, which the stream rejects in order."""
         while True:
             words = self._stream.readline().split()
             if words[0] != b"MSG":
@@ -93,7 +93,7 @@ class Player:
 
 
 def comparable(seen: list[object]) -> list[object]:
-    """Return what was seen until a step back follows a refusal, where nats-server is at fault (docs/divergences.md)."""
+    """Cut ``seen`` where an earlier sequence follows a rejection. nats-server has a bug there (docs/divergences.md)."""
     refused: dict[bytes, int] = {}
     for position, each in enumerate(seen):
         if not isinstance(each, tuple):
@@ -133,7 +133,7 @@ STEPS: Final = st.builds(
 
 @st.composite
 def whole_batches(draw: st.DrawFn) -> list[Step]:
-    """Draw a batch as a client sends it: in order, now and then with a message that is lost, and committed."""
+    """Draw a batch as a client sends it: in order and committed, occasionally with a lost message."""
     size, flow, mode = draw(st.integers(1, 14)), str(draw(st.integers(1, 12))), draw(st.sampled_from(["fail", "ok"]))
     steps = [Step(mode, flow, mode, str(seq), "1" if seq > 1 else "0", 1, draw(MORE)) for seq in range(1, size + 1)]
     end = Step(mode, flow, mode, str(size + 1), draw(st.sampled_from(["2", "3"])))
@@ -148,7 +148,7 @@ def whole_batches(draw: st.DrawFn) -> list[Step]:
 @settings(max_examples=150, suppress_health_check=list(HealthCheck))
 @given(config=st.sampled_from(STREAMS), parts=st.lists(st.one_of(whole_batches(), st.lists(STEPS)), max_size=4))
 def test_any_fast_batches(pair: tuple[Player, Player], config: dict[str, object], parts: list[list[Step]]) -> None:
-    """Of any messages, in batches one within the other, both servers answer each alike and store the same."""
+    """For any messages in interleaved batches, both servers give the same responses and store the same data."""
     steps = [step for part in parts for step in part]
     there, here = (comparable(player.play(config, steps)) for player in pair)
     assert here == there
@@ -164,8 +164,8 @@ _KINDS: Final = {"": {}, "!": {"Expected-Last-Sequence": "9"}, "m": {"Msg-Id": "
 @pytest.mark.layouts("standalone")  # It would take twenty seconds in each other layout.
 @pytest.mark.parametrize("mode", ["fail", "ok"])
 @pytest.mark.parametrize("flow", ["1", "3"])
-def test_each_short_batch(pair: tuple[Player, Player], flow: str, mode: str) -> None:
-    """With each message in its place or not, refused (!) or a duplicate (m), both servers answer alike."""
+def test_every_short_fast_batch_matches_nats_server(pair: tuple[Player, Player], flow: str, mode: str) -> None:
+    """Both servers respond alike to messages that are in or out of order, rejected (!) or duplicates (m)."""
     known = Step("k", "1", "ok", "1", "2", more=_KINDS["m"])
     for first, second, rest in itertools.product(_FIRST, _SECOND, _REST):
         words = [(word[:3].split("."), _KINDS[word[3:]]) for word in (first, second, *rest)]

@@ -1,4 +1,4 @@
-"""Any mirror and any sources: refjs refuses them as the real server does, or makes the same of them."""
+"""refjs rejects or normalizes any mirror and source configuration as nats-server does."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ STILL_REMOVING: Final = "error creating store for stream"
 
 
 def origin(*transforms: tuple[str, str], **more: Json) -> Fields:
-    """Return an origin, O unless another one is named."""
+    """Return the configuration of a mirror or source, whose origin is O by default."""
     pairs: list[Json] = [{"src": source, "dest": destination} for source, destination in transforms]
     return {"name": "O", **({"subject_transforms": pairs} if pairs else {}), **more}
 
@@ -102,7 +102,7 @@ CONFIGURATIONS: Final = st.fixed_dictionaries(
 
 @pytest.fixture(scope="module")
 def server() -> Iterator[Requester]:
-    """A connection to a real server that has the known streams."""
+    """A connection to a nats-server that has the known streams."""
     with RealServer() as process, Requester((process.host, process.port)) as requester:
         for name, fields in KNOWN.items():
             assert error_of(requester.ask(f"STREAM.CREATE.{name}", {"name": name, **fields})) is None
@@ -110,7 +110,7 @@ def server() -> Iterator[Requester]:
 
 
 def ours(name: str, fields: Fields, others: dict[str, StreamConfig]) -> StreamConfig | ApiError:
-    """Return what refjs makes of a new stream beside ``others``."""
+    """Return the result of refjs for a new stream, given the existing streams ``others``."""
     request = decode_stream_config(json.dumps({"name": name, **fields}).encode(), followed())
     if isinstance(request, ApiError):
         return request
@@ -141,8 +141,8 @@ def judge(server: Requester, name: str, fields: Fields, others: dict[str, Stream
     "ERR-10198", "ERR-10209", "ERR-10213", "ERR-10215", "ERR-10216",
 )  # fmt: skip
 @pytest.mark.parametrize("kind", ["mirror", "sources"])
-def test_each_origin(server: Requester, kind: str) -> None:
-    """Each origin alone, and with each other field, comes to the same end on both servers."""
+def test_each_mirror_and_source_config_matches_nats_server(server: Requester, kind: str) -> None:
+    """Each mirror or source, alone and with each other field, has the same outcome on both servers."""
     for drawn in ORIGINS:
         for name, value in [("", None), *OTHER_FIELDS.items()]:
             fields: Fields = {kind: drawn if kind == "mirror" else [drawn], **({name: value} if name else {})}
@@ -152,8 +152,8 @@ def test_each_origin(server: Requester, kind: str) -> None:
 @pytest.mark.req("STR-MIR-002", "STR-SRC-002")
 @FEW
 @given(CONFIGURATIONS)
-def test_any_origins(server: Requester, fields: Fields) -> None:
-    """Of several broken rules both servers name the same."""
+def test_random_mirror_and_source_configs_match_nats_server(server: Requester, fields: Fields) -> None:
+    """If several rules are broken, both servers report the same one."""
     _judge_beside_known(server, fields)
 
 
@@ -187,8 +187,8 @@ def webs(draw: st.DrawFn) -> list[tuple[str, Fields]]:
 @pytest.mark.req("STR-MIR-003", "STR-SRC-009")
 @FEW
 @given(webs())
-def test_any_web(server: Requester, streams: list[tuple[str, Fields]]) -> None:
-    """Both servers see a cycle in the same places."""
+def test_source_cycles_are_detected_like_nats_server(server: Requester, streams: list[tuple[str, Fields]]) -> None:
+    """Both servers detect a cycle in the same configurations."""
     others: dict[str, StreamConfig] = {}
     made = [name for name, fields in streams if judge(server, name, fields, others)]
     for name in made:
@@ -196,7 +196,7 @@ def test_any_web(server: Requester, streams: list[tuple[str, Fields]]) -> None:
 
 
 @pytest.mark.req("STR-SRC-002", "STR-MIR-006")
-def test_a_filter_that_is_no_subject(server: Requester) -> None:
+def test_source_with_an_invalid_filter_subject_is_rejected(server: Requester) -> None:
     """Both servers refuse it in a new stream. In an update, only refjs and releases since 2.15.4 refuse it."""
     unfit: Fields = {"sources": [{"name": "O", "filter_subject": "a..b"}]}
     mirror: Fields = {"name": "F", "mirror": {"name": "O", "filter_subject": "o.a"}}

@@ -1,4 +1,4 @@
-"""What clients learn about streams: which requests there are, who may ask, and in what pages answers come."""
+"""The stream API for readers: which endpoints exist, who may use them, and how responses are paged."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ system_account: SYS
 
 @pytest.mark.req("STR-API-002", "STR-API-004", "STR-API-005")
 def test_every_request_is_known(servers: Servers) -> None:
-    """Each subject of the API is answered with its own type, about the stream that its place in the subject names."""
+    """Each API subject gets a response of its own type, about the stream that the subject names."""
     # A nats-server cluster does not respond to a snapshot request for a missing stream (docs/divergences.md).
     endpoints = [each for each in ENDPOINTS if servers.layout.hubs == 1 or "SNAPSHOT" not in each]
     with servers.pair() as pair, connected(pair) as both:
@@ -56,7 +56,7 @@ def _ask_as_admin(server: Deployment, endpoint: str) -> Json:
 @pytest.mark.req("STR-API-003", "STR-API-013")
 @pytest.mark.layouts("standalone", "cluster", "operator", "callout")  # No leaf node links the system account.
 def test_the_system_account_has_no_streams(servers: Servers) -> None:
-    """Who asks from the system account is told by both that there is no JetStream, whatever the request is."""
+    """Both servers tell a client of the system account that JetStream is unavailable, whatever the request."""
     with servers.pair(SYSTEM) as (real, ours):
         for endpoint in ("INFO", "STREAM.NAMES", "STREAM.MSG.GET.S", "STREAM.PEER.REMOVE.S", "CONSUMER.NAMES.S", "FOO"):
             assert _ask_as_admin(ours, endpoint) == _ask_as_admin(real, endpoint), endpoint
@@ -64,8 +64,8 @@ def test_the_system_account_has_no_streams(servers: Servers) -> None:
 
 @pytest.mark.slow
 @pytest.mark.req("STR-INF-005", "STR-API-015")
-def test_subjects_come_in_pages_of_a_hundred_thousand() -> None:
-    """Of more subjects than a page has the first come, in order; the next page begins where it was asked to."""
+def test_stream_info_pages_subjects_by_100000() -> None:
+    """The first page has the first subjects in order, and later pages start at the requested offset."""
     shown: list[list[object]] = []
     for server in (RealServer(), FollowingServer()):
         with server as process, Requester((process.host, process.port)) as requester:

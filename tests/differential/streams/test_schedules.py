@@ -1,4 +1,4 @@
-"""Message schedules: both servers refuse the same, store the same, and mean the same by a pattern."""
+"""Message schedules: both servers reject and store the same messages, and interpret patterns identically."""
 
 from __future__ import annotations
 
@@ -129,7 +129,7 @@ def _publish(requester: Requester, subject: str, pairs: Headers, body: bytes = b
     "ERR-10190", "ERR-10191", "ERR-10192", "ERR-10203", "ERR-10212", "ERR-10223",
 )  # fmt: skip
 def test_schedules_are_taken_and_refused_alike(servers: Servers) -> None:
-    """Each header that concerns schedules is accepted or refused by both, and what is accepted is stored alike."""
+    """Both servers accept or reject each schedule header, and store an accepted message identically."""
     reported: list[list[tuple[bytes, Json]]] = []
     with servers.pair(reuse=True) as pair, connected(pair) as both:
         for requester in both:
@@ -148,7 +148,7 @@ def test_schedules_are_taken_and_refused_alike(servers: Servers) -> None:
 
 
 def _stored(requester: Requester, first: int, last: int) -> list[tuple[str, str, str]]:
-    """Return subject, headers without times, and data of what the stream holds."""
+    """Return the subject, the headers without times, and the data of each stored message."""
     found: list[tuple[str, str, str]] = []
     for seq in range(first, last + 1):
         message = requester.ask("STREAM.MSG.GET.S", {"seq": seq}).get("message")
@@ -161,7 +161,7 @@ def _stored(requester: Requester, first: int, last: int) -> list[tuple[str, str,
 
 @pytest.mark.req("STR-SCH-005", "STR-SCH-006", "STR-SCH-008")
 def test_what_schedules_store_is_the_same(servers: Servers) -> None:
-    """Payloads, sources, headers, times to live and rollups of what is stored are equal; single ones are gone then."""
+    """Fired messages have the same payloads, sources, headers, TTLs and rollups. One-time schedules are removed."""
     kept: list[list[tuple[str, str, str]]] = []
     with servers.pair(reuse=True) as pair, connected(pair) as both:
         for requester in both:
@@ -202,8 +202,8 @@ FIELDS: Final = (
 
 @pytest.mark.req("STR-SCH-001", "STR-SCH-005")
 @pytest.mark.long
-def test_a_pattern_means_the_same_next_time() -> None:
-    """When the real server says that it fires next is what refjs finds, in every zone, over changes of clocks."""
+def test_next_cron_time_matches_nats_server_in_every_zone() -> None:
+    """refjs computes the next firing time that nats-server reports, in every zone and across clock changes."""
     zones = KnownZones()
     asked: dict[str, tuple[str, str]] = {}
     with RealServer() as server, Requester((server.host, server.port)) as requester:
@@ -222,7 +222,7 @@ def test_a_pattern_means_the_same_next_time() -> None:
                 _publish(requester, f"s.{len(asked)}", pairs)
         while time.time() < moment + 1:
             time.sleep(0.1)
-        _wait_for(requester, f"t.{len(asked) - len(FIELDS)}")  # which fires every second
+        _wait_for(requester, f"t.{len(asked) - len(FIELDS)}")  # This schedule fires every second.
         compared = 0
         for target, (pattern, zone) in asked.items():
             message = requester.ask("STREAM.MSG.GET.S", {"last_by_subj": target}).get("message")

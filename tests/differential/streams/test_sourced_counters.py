@@ -1,4 +1,4 @@
-"""Counters that are sourced: what each origin counted is added up alike."""
+"""Sourced counters: both servers add up the counts of the origins in the same way."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def _count(requester: Requester, subject: str, increment: str) -> Json:
 
 
 def _message(requester: Requester, seq: int) -> tuple[str, str, str]:
-    """Return subject, headers without the origin's identity, and value of a message, once it is there."""
+    """Wait for a message, and return its subject, its headers without the origin's identity, and its value."""
     deadline = time.monotonic() + 20
     while True:
         message = requester.ask("STREAM.MSG.GET.SUM", {"seq": seq}).get("message")
@@ -41,7 +41,7 @@ def _message(requester: Requester, seq: int) -> tuple[str, str, str]:
 
 @pytest.mark.req("STR-CTR-004")
 def test_sourced_counters_add_up_alike(servers: Servers) -> None:
-    """The difference that an origin made is added to the sum, which says what each origin has counted."""
+    """Each change in an origin is added to the sum, whose headers show the count of each origin."""
     sums: list[list[tuple[str, str, str]]] = []
     with servers.pair(reuse=True) as pair, connected(pair) as both:
         for requester in both:

@@ -1,4 +1,4 @@
-"""Mirrors and sources: refjs stores, shows and refuses what the real server does."""
+"""Mirrors and sources: refjs stores, reports and rejects the same as nats-server."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ pytestmark = pytest.mark.peer
 
 @pytest.fixture
 def both(servers: Servers) -> Iterator[list[Requester]]:
-    """A connection to refjs and one to a real server."""
+    """A connection to refjs and one to nats-server."""
     with servers.pair(reuse=True) as pair, connected(pair) as (real, ours):
         yield [ours, real]
 
@@ -54,7 +54,7 @@ def test_copies(servers: Servers, both: list[Requester], scene: Callable[[Stage]
 @pytest.mark.layouts("standalone", "cluster")
 @pytest.mark.req("STR-SRC-008")
 def test_copies_of_streams_that_were_made_anew(servers: Servers, both: list[Requester]) -> None:
-    """Both servers notice that an origin is another one, within half a minute."""
+    """Both servers detect a recreated origin within half a minute."""
     test_copies(servers, both, recreated_origins)
 
 
@@ -81,7 +81,7 @@ def test_those_who_copy_count_as_consumers_of_the_account(servers: Servers, both
 
 @pytest.mark.req("STR-SRC-012")
 def test_a_source_that_is_added_later(both: list[Requester]) -> None:
-    """refjs copies all of it; nats-server, once the copying stream has lost its first message, only what comes next."""
+    """refjs copies the whole source. nats-server copies only new messages if the stream has lost its first one."""
     for server, count in zip(both, (3, 2), strict=True):
         remove_all(server)
         stage = Stage(server)

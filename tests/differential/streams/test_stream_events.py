@@ -1,6 +1,6 @@
-"""What is told of streams and requests: both servers send the same advisories with the same members (EVT-ADV).
+"""Both servers send the same stream and API advisories, with the same fields (EVT-ADV).
 
-Which of two events comes first is chance with nats-server, so that all of them are compared, in no order.
+nats-server sends events in an unpredictable order, so the order is not compared.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ pytestmark = pytest.mark.peer
 Step: TypeAlias = tuple[str, Json, str]
 
 _OWN: Final = frozenset({"id", "timestamp", "start", "end", "rtt", "server", "server_id", "host", "time"})
-"""Members that differ from server to server, or from run to run; that they are there counts."""
+"""Fields that differ between servers or runs. Only their presence is compared."""
 _TIMEOUT_SECONDS: Final = 10.0
 
 STREAM: Final[Json] = {"name": "S", "subjects": ["s.>"], "storage": "memory", "allow_atomic": True}
@@ -49,7 +49,7 @@ STEPS: Final[list[Step]] = [
 
 
 def events(server: Deployment, count: int = 0) -> list[str]:
-    """Do all steps and return what was told: ``count`` events, or all that had come with the last answer."""
+    """Run all steps and return ``count`` events, or all events that have arrived by the last response."""
     with socket.create_connection((server.host, server.port)) as listener:
         listener.settimeout(_TIMEOUT_SECONDS)
         stream = listener.makefile("rb")
@@ -72,7 +72,7 @@ def events(server: Deployment, count: int = 0) -> list[str]:
 
 
 def impersonal(event: Json) -> str:
-    """Return an event as text, in the order of its members, without what is its server's own."""
+    """Return an event as text, with its fields in order and the server-specific values masked."""
 
     def hide(value: Json) -> Json:
         if isinstance(value, dict):
@@ -93,7 +93,7 @@ def _as_in_a_cluster(found: list[str]) -> list[str]:
 @pytest.mark.req("EVT-GEN-001", "EVT-GEN-004", "EVT-ADV-001", "EVT-ADV-002", "EVT-ADV-003", "EVT-ADV-009")
 @pytest.mark.layouts(ci="cluster")
 def test_streams_and_requests_are_told_alike(servers: Servers) -> None:
-    """Each request leaves an audit, and each change its advisory, with the same type, members and values."""
+    """Each request causes an audit event and each change an advisory, with the same type, fields and values."""
     with servers.pair() as pair:
         ours = events(pair.ours)
         assert len(ours) > len(STEPS)

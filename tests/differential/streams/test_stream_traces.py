@@ -1,7 +1,7 @@
-"""refjs and the released nats-server do the same in random traces of the stream API.
+"""refjs and nats-server behave the same in random traces of the stream API.
 
-Environment: ``REFJS_STREAM_TRACES`` is how many stored ones are played (default 100).
-To play new ones, run ``refjs conform trace --streams 20000 --state run.json --against URL``.
+Environment: ``REFJS_STREAM_TRACES`` is the number of stored traces to run (default 100). To run new traces, use ``refjs
+conform trace --streams 20000 --state run.json --against URL``.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ COUNT: Final = int(os.environ.get("REFJS_STREAM_TRACES", "100"))
 @pytest.mark.req("STR-API-016", "STR-PUB-007", "STR-BAT-005", "STR-CTR-002", "STR-FST-009", "STR-CFG-031")
 @pytest.mark.long
 def test_random_traces_of_streams_show_no_difference(nats_server_binary: Path) -> None:
-    """Whatever is asked of streams, and published with whatever headers, both servers answer and keep the same."""
+    """For any stream requests and any publish headers, both servers give the same responses and store the same."""
     with RealServer(binary=nats_server_binary) as server:
         campaign = Campaign(lambda number: named(f"recorded/streams/{number}")[0].trace, seed=1, recognises=False)
         campaign.run(Target(server.url), COUNT, Progress("unused"))
@@ -37,16 +37,16 @@ def test_random_traces_of_streams_show_no_difference(nats_server_binary: Path) -
     assert campaign.state.same > COUNT // 2
 
 
-def test_a_trace_is_told_by_its_numbers() -> None:
-    """Seed and number give the same trace each time, other ones another, and each survives being written down."""
+def test_random_trace_is_determined_by_its_seed_and_number() -> None:
+    """A seed and a number always give the same trace, other numbers give others, and each survives encoding."""
     traces = [random_trace(7, number, STREAMS) for number in range(50)]
     assert traces == [random_trace(7, number, STREAMS) for number in range(50)]
     assert len({trace.encode(each) for each in traces}) == len(traces)
     assert [trace.decode(trace.encode(each)) for each in traces] == traces
 
 
-def test_a_run_is_taken_up_where_it_was_left(tmp_path: Path) -> None:
-    """What was saved is loaded; a file of another run, or none at all, is refused in a sentence."""
+def test_campaign_state_file_is_reloaded_and_validated(tmp_path: Path) -> None:
+    """A saved state can be loaded. A state file of another seed, or an invalid file, gets a clear error."""
     path = tmp_path / "run.json"
     assert load(path, 3) == CampaignState(seed=3)
     state = CampaignState(seed=3, played=10, same=9, different=[4])

@@ -1,4 +1,4 @@
-"""refjs and the released nats-server do the same in JetStream traces: random ones, and those that told them apart.
+"""refjs and nats-server behave the same in random JetStream traces, and in traces on which they once differed.
 
 The random traces are stored, and avoid the known bugs. ``make search`` compares the two servers on new ones.
 """
@@ -27,7 +27,7 @@ MIXED: Final = Path(__file__).with_name("mixed_traces.jsonl.gz")
 
 @pytest.fixture(scope="module")
 def target(nats_server_binary: Path) -> Iterator[Target]:
-    """A released server of our own."""
+    """A nats-server for this module's tests."""
     with RealServer(binary=nats_server_binary) as server:
         yield Target(server.url, at_first=60)
 
@@ -55,13 +55,13 @@ def test_random_traces_show_no_difference(target: Target) -> None:
 @pytest.mark.req("STR-BAT-010", "STR-BAT-014", "STR-BAT-015", "STR-SRC-011", "STR-CTR-002")
 @pytest.mark.req("STR-SCH-005", "STR-SCH-008")
 @pytest.mark.long
-def test_traces_that_showed_a_difference_show_none_any_more(target: Target) -> None:
+def test_regression_traces_show_no_difference(target: Target) -> None:
     """refjs and nats-server agree on every saved trace in which they once differed."""
     _assert_same(target._replace(factors=UNSTRETCHED), {path.name: trace.read(path) for path in CORPUS})
 
 
-def test_a_trace_survives_being_written_down() -> None:
-    """A trace read from its own JSON is the same trace, and refjs does the same in it each time."""
+def test_trace_round_trips_through_json() -> None:
+    """A trace decoded from its JSON equals the original, and gives the same results on refjs."""
     for written in (random_trace(1, number, ANY_SERVER) for number in range(30)):
         read = trace.decode(trace.encode(written))
         assert read == written

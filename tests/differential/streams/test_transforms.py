@@ -1,6 +1,6 @@
-"""Transforms as refjs and the released server see them: the same faults, and the same subjects out of them.
+"""Subject transforms give the same errors and the same output subjects on refjs and nats-server.
 
-The server is asked through the transform of a stream, which shows its result in what is stored.
+nats-server is tested through a stream's transform, whose result is visible in the stored messages.
 """
 
 from __future__ import annotations
@@ -50,8 +50,8 @@ def requester() -> Iterator[Requester]:
 @pytest.mark.req("STR-TRF-002", "STR-TRF-003", "STR-TRF-004", "STR-TRF-005", "STR-TRF-006")
 @settings(max_examples=300, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(source=st.sampled_from(_SOURCES), destination=_destinations.filter(bool))
-def test_transforms_agree(requester: Requester, source: str, destination: str) -> None:
-    """A transform is refused with the same text, or makes the same subjects."""
+def test_random_subject_transforms_match_nats_server(requester: Requester, source: str, destination: str) -> None:
+    """Both servers reject a transform with the same message, or produce the same subjects."""
     ours = parse_transform(source.encode(), destination.encode())
     pair: Json = {"src": source, "dest": destination}
     body: Json = {"name": "S", "subjects": ["a.>"], "storage": "memory", "subject_transform": pair}
@@ -72,7 +72,7 @@ def test_transforms_agree(requester: Requester, source: str, destination: str) -
 def _made(transform: Transform, subject: str) -> str:
     made = transform.apply(subject.encode(), Rng(0))
     text = subject if made is None else made.decode("utf-8", "surrogateescape")
-    return re.sub("[\udc80-\udcff]", "\ufffd", text)  # in JSON each byte that is no character is replaced
+    return re.sub("[\udc80-\udcff]", "\ufffd", text)  # JSON replaces each byte that is not valid UTF-8.
 
 
 def _stored(requester: Requester, subject: str) -> object:

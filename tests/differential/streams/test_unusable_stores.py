@@ -1,4 +1,4 @@
-"""A store directory that cannot be used ends both servers with the same sentence."""
+"""An unusable store directory stops both servers with the same error message."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _TIMESTAMP = re.compile(r"^.*\[FTL\] ")
 
 
 def _last_words(server: ServerProcess, store: Path, *before: str) -> tuple[int, list[str]]:
-    """Start a server on ``store``, which must fail; return its exit code and why; ``before`` starts the command."""
+    """Start a server that must fail on ``store``, and return its exit code and errors. ``before`` is a prefix."""
     command = [*before, *server.program(), "-a", "127.0.0.1", "-p", "-1", "-js", "-sd", str(store)]
     environment = server.environment()
     ran = subprocess.run(command, env=environment, capture_output=True, text=True, check=False, timeout=60)
@@ -37,7 +37,7 @@ def _last_words(server: ServerProcess, store: Path, *before: str) -> tuple[int, 
 
 
 def _as_others() -> list[str]:
-    """Return what begins a command that root runs with nobody's rights to files."""
+    """Return the command prefix that makes root subject to file permissions."""
     as_others = ["setpriv", "--bounding-set=-dac_override,-dac_read_search"] if os.geteuid() == 0 else []
     if as_others and shutil.which(as_others[0]) is None:
         pytest.skip(missing_tools.reason("setpriv"))  # Without it, root ignores file permissions.
@@ -45,8 +45,8 @@ def _as_others() -> list[str]:
 
 
 @pytest.mark.parametrize("store", ["a file", "/proc/refjs"])
-def test_a_store_that_cannot_be_is_told_of_alike(store: str, tmp_path: Path) -> None:
-    """There is a file in its place, or nobody may create it there."""
+def test_uncreatable_store_directory_gets_the_same_error(store: str, tmp_path: Path) -> None:
+    """A file is in the directory's place, or the directory cannot be created there."""
     (tmp_path / "a file").write_text("")
     theirs = _last_words(RealServer(), tmp_path / store)
     assert theirs[1], "nats-server says why"
@@ -54,8 +54,8 @@ def test_a_store_that_cannot_be_is_told_of_alike(store: str, tmp_path: Path) -> 
 
 
 @pytest.mark.parametrize("mode", [0o555, 0o000])
-def test_a_store_that_is_not_writable_is_told_of_alike(mode: int, tmp_path: Path) -> None:
-    """The directory is there, and nothing may be written in it; root is asked to obey, too."""
+def test_unwritable_store_directory_gets_the_same_error(mode: int, tmp_path: Path) -> None:
+    """The directory exists but is not writable. Root is made subject to the permissions too."""
     as_others = _as_others()
     store = tmp_path / "jetstream"
     store.mkdir()
@@ -73,7 +73,7 @@ def _let_files(home: Path, mode: int) -> None:
 
 @final
 class _AsOthers(ServerProcess):
-    """A server of the ``kind``, which root runs with nobody's rights to files."""
+    """A server of the given ``kind`` that is subject to file permissions even if root runs it."""
 
     def __init__(
         self, kind: type[FollowingServer | RealServer], *flags: str, port: int = -1, store_dir: Path | None = None
@@ -94,11 +94,11 @@ class _AsOthers(ServerProcess):
 @pytest.mark.req("STR-INF-015", "EVT-MON-007")
 @pytest.mark.parametrize("kind", [FollowingServer, RealServer])
 @pytest.mark.parametrize(("mode", "file_mode"), [(0o000, 0o600), (0o300, 0o600), (0o600, 0o600), (0o500, 0o400)])
-def test_a_stream_that_may_not_be_read_leaves_the_others(
+def test_unreadable_stream_does_not_affect_other_streams(
     kind: type[FollowingServer | RealServer], mode: int, file_mode: int, tmp_path: Path
 ) -> None:
-    """The others are served, and `/healthz` names it; once it can be read, entered and written, all is there."""
-    if kind is RealServer and mode == 0o300:  # it needs no list of its files
+    """Other streams are served and `/healthz` names the stream. It is intact after its permissions are restored."""
+    if kind is RealServer and mode == 0o300:  # nats-server does not list the directory.
         return
     with kind(store_dir=tmp_path) as server, Requester((server.host, server.port)) as client:
         for name in ("A", "B"):
@@ -119,7 +119,7 @@ def test_a_stream_that_may_not_be_read_leaves_the_others(
     finally:
         home.chmod(0o700)
         _let_files(home, 0o600)
-    if kind is RealServer and file_mode != 0o600:  # it has removed the messages that it could not open
+    if kind is RealServer and file_mode != 0o600:  # nats-server has removed the messages that it could not open.
         return
     with _AsOthers(kind, store_dir=tmp_path) as other, Requester((other.host, other.port)) as client:
         assert b'"messages":1' in client.request("$JS.API.STREAM.INFO.A")
@@ -132,8 +132,8 @@ def _until(done: Callable[[], bool]) -> None:
 @pytest.mark.slow
 @pytest.mark.req("CLU-REC-006", "EVT-MON-007")
 @pytest.mark.parametrize("kind", [FollowingServer, RealServer])
-def test_others_of_a_cluster_serve_what_one_may_not_read(kind: type[FollowingServer | RealServer]) -> None:
-    """One of three starts without the rights to a stream's files, says so, and has all of it once it has them."""
+def test_cluster_serves_a_stream_that_one_replica_cannot_read(kind: type[FollowingServer | RealServer]) -> None:
+    """A server that may not read a stream's files starts, reports the problem, and catches up once it may."""
 
     def start(*flags: str, port: int, jetstream: bool, config: str) -> ServerProcess:
         assert (jetstream, config) == (True, "")
