@@ -1,4 +1,4 @@
-"""What docs/embedding.md says of the broker and of Raft is so."""
+"""The statements of docs/embedding.md about the broker and Raft are true."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ CLIENT: Final = ConnId(1)
 
 
 def program(beginning: str) -> dict[str, Any]:
-    """Return the names of the program in docs/embedding.md that begins so."""
+    """Run the program in docs/embedding.md whose docstring starts with ``beginning``, and return its globals."""
     [code] = [example.code for example in EXAMPLES if example.code.startswith(f'"""{beginning}')]
     names: dict[str, Any] = {"__name__": "program"}
     exec(code, names)
@@ -33,13 +33,13 @@ async def reach(port: int) -> asyncio.StreamWriter:
         await asyncio.sleep(0)
 
 
-def test_the_server_serves(capsys: pytest.CaptureFixture[str]) -> None:
-    """An official client stores and fetches a message on the server of the page."""
+def test_example_server_stores_and_delivers_a_message(capsys: pytest.CaptureFixture[str]) -> None:
+    """An official client stores and fetches a message on the documented example server."""
 
     async def scenario() -> bytes:
         [port] = free_ports(1)
         serving = asyncio.create_task(program("A NATS server")["main"](port))
-        idle = await reach(port)  # is there when the server ends
+        idle = await reach(port)  # This connection is still open when the server stops.
         client = await nats.connect(f"nats://127.0.0.1:{port}")
         stream = client.jetstream()
         await stream.add_stream(name="ORDERS", subjects=["orders"])
@@ -56,8 +56,8 @@ def test_the_server_serves(capsys: pytest.CaptureFixture[str]) -> None:
     assert "ERR" not in capsys.readouterr().out
 
 
-def test_a_group_compacts_its_log() -> None:
-    """A replica of the page that begins again on its disk has all values, those in its snapshot among them."""
+def test_example_raft_replica_recovers_from_its_snapshot() -> None:
+    """The documented replica has all values after a restart from disk, including those in its snapshot."""
     names = program("Three replicas")
     disk = MemoryDisk()
     alone = (ServerId("a"),)
@@ -80,8 +80,8 @@ def test_a_group_compacts_its_log() -> None:
     assert again.raft.state.snapshot.index == 1000
 
 
-def test_what_comes_late_or_twice_does_no_harm() -> None:
-    """A clock that was set back, a deadline that is not due, and news of a connection that has gone change nothing."""
+def test_late_and_duplicate_events_have_no_effect() -> None:
+    """A clock that goes back, a premature deadline and events for a closed connection change nothing."""
     broker = Broker(BrokerOptions(), now=0, seed=1, disk=MemoryDisk())
     parser = Parser(max_payload=broker.max_payload)
     greeting, *_ = broker.step(events.ConnectionOpened(CLIENT, "127.0.0.1", 50_000), now=5 * SECOND)
@@ -96,8 +96,8 @@ def test_what_comes_late_or_twice_does_no_harm() -> None:
     assert broker.step(events.Received(CLIENT, parser.feed(b"PING\r\n")), now=5 * SECOND) == []
 
 
-def test_raft_tells_no_vote_before_it_is_durable() -> None:
-    """A candidate's request leaves only when the embedder has said that the disk has its new term."""
+def test_vote_request_is_sent_only_after_the_term_is_durable() -> None:
+    """A candidate sends its vote request only after the embedder has reported that its new term is on disk."""
     names = (ServerId("a"), ServerId("b"))
     store = DiskStore(MemoryDisk(), "log")
     raft = Raft.start(RaftConfig(names[0], names, prevote=False), store, store.recover(), Rng(1), now=0)

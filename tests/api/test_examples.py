@@ -1,4 +1,4 @@
-"""The programs in docs/python-api.md and docs/embedding.md: they run, print what the pages say, and use every name."""
+"""The programs in docs/python-api.md and docs/embedding.md run, print the documented output, and use every name."""
 
 from __future__ import annotations
 
@@ -36,11 +36,11 @@ PACKAGES: Final = (
     "sim.histories",
     "sim.pictures",
 )
-"""What a program may import from."""
+"""The packages that a program may import from."""
 
 
 class Example(NamedTuple):
-    """A program on a page, and what it prints where the page says so."""
+    """A documented program, with its output if the page shows one."""
 
     name: str
     code: str
@@ -61,15 +61,15 @@ EXAMPLES: Final = examples()
 
 
 def marked(example: Example) -> object:
-    """Return an example as a parameter: those with the released server take a minute, and a server never ends."""
+    """Return an example as a test parameter. Those that use nats-server take a minute, and a server never exits."""
     marks = [pytest.mark.peer, pytest.mark.slow] if "RealServer" in example.code else []
     return pytest.param(example, id=example.name, marks=marks)
 
 
 @pytest.mark.parametrize("example", [marked(each) for each in EXAMPLES if "serve_forever" not in each.code])
 @pytest.mark.long
-def test_an_example_prints_what_the_page_says(example: Example, tmp_path: Path) -> None:
-    """Each program runs in a folder of its own, without a warning, and prints what stands below it."""
+def test_example_prints_its_documented_output(example: Example, tmp_path: Path) -> None:
+    """Each program runs in its own directory without warnings, and prints the output that is shown below it."""
     command = [sys.executable, "-W", "error", "-c", example.code]
     environment = {"PYTHONPATH": str(ROOT), "MPLBACKEND": "agg", "HOME": str(tmp_path)}
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
@@ -77,13 +77,13 @@ def test_an_example_prints_what_the_page_says(example: Example, tmp_path: Path) 
 
 
 def imported(code: str) -> set[tuple[str, str]]:
-    """Return the modules that a program imports from, each with what it imports."""
+    """Return the module and the name of each ``from`` import in a program."""
     nodes = [node for node in ast.walk(ast.parse(code)) if isinstance(node, ast.ImportFrom)]
     return {(node.module or "", alias.name) for node in nodes for alias in node.names}
 
 
 def used(code: str) -> set[tuple[str, str]]:
-    """Return the names that a program takes out of modules: imported, or as attributes of what was imported."""
+    """Return the names that a program uses from modules, by import or as attributes of an imported module."""
     found = imported(code)
     modules = {name: f"{module}.{name}" for module, name in found}
     for node in ast.walk(ast.parse(code)):
@@ -94,23 +94,23 @@ def used(code: str) -> set[tuple[str, str]]:
 
 
 @pytest.mark.parametrize("package", PACKAGES)
-def test_every_name_has_an_example(package: str) -> None:
-    """A program on the pages uses each name that a package declares, and none that it does not."""
+def test_every_public_name_appears_in_an_example(package: str) -> None:
+    """The documented programs use every name that a package exports, and no other name."""
     declared = set(import_module(package).__all__)
     shown = {name for example in EXAMPLES for module, name in used(example.code) if module == package}
     assert (declared - shown - FORMER_NAMES, shown - declared) == (set(), set())
 
 
 @pytest.mark.parametrize(("page", "code"), programs(ROOT).items())
-def test_pages_and_notebooks_import_what_is_declared(page: str, code: str) -> None:
+def test_docs_and_notebooks_import_only_public_names(page: str, code: str) -> None:
     """No program on a page or in a notebook imports anything that may move without notice."""
     ours = {(module, name) for module, name in imported(code) if module.partition(".")[0] in {"refjs", "sim", "models"}}
     assert ours <= {(package, name) for package in PACKAGES for name in import_module(package).__all__}, page
 
 
 @pytest.mark.parametrize("package", PACKAGES)
-def test_every_name_is_there(package: str) -> None:
-    """Each declared name can be imported, and says what it is where it is a class, a function or a module."""
+def test_every_public_name_is_importable_and_has_a_docstring(package: str) -> None:
+    """Each exported name can be imported. Classes, functions and modules have a docstring."""
     module = import_module(package)
     assert module.__doc__
     for name in module.__all__:
@@ -123,14 +123,14 @@ EXTRAS: Final = ("bcrypt", "cryptography", "h11", "jsonschema", "matplotlib", "m
 
 
 def run(program: str) -> str:
-    """Return what a program prints that begins without the packages which extras bring."""
+    """Return the output of a program that runs without the packages that the extras install."""
     without = f"import sys; sys.modules.update(dict.fromkeys({EXTRAS})); "
     command = [sys.executable, "-W", "error", "-c", without + program]
     return subprocess.run(command, env={"PYTHONPATH": str(ROOT)}, capture_output=True, text=True, check=True).stdout
 
 
-def test_importing_costs_little() -> None:
-    """A package whose names need an extra is imported without it, loads nothing yet, and can tell its names."""
+def test_packages_import_lazily_without_their_extras() -> None:
+    """A package whose names need an extra can be imported without it, loads nothing yet, and lists its names."""
     program = (
         "import refjs.testing, refjs.conform, sim; assert {*sim.__all__} <= {*dir(sim)}; print(*sorted(name for name "
     )
@@ -141,8 +141,8 @@ def test_importing_costs_little() -> None:
     ("name", "extra"),
     [("refjs.testing.InProcessServer", "server"), ("refjs.conform.run_vectors", "conform"), ("sim.run", "sim")],
 )
-def test_a_missing_extra_is_named(name: str, extra: str) -> None:
-    """What needs an extra says so in a sentence; a virtual server needs none."""
+def test_import_error_names_the_missing_extra(name: str, extra: str) -> None:
+    """A name that needs an extra says so in one sentence. A virtual server needs no extra."""
     package, _, last = name.rpartition(".")
     reported = run(
         f"from refjs.testing import VirtualServer; VirtualServer()\n"
@@ -153,8 +153,8 @@ def test_a_missing_extra_is_named(name: str, extra: str) -> None:
     )
 
 
-def test_the_page_lists_what_is_declared() -> None:
-    """The tables of docs/python-api.md name exactly what the packages declare."""
+def test_api_reference_lists_exactly_the_public_names() -> None:
+    """The tables in docs/python-api.md list exactly the names that the packages export."""
     page = (ROOT / "docs/python-api.md").read_text()
     for package in ("refjs.testing", "refjs.broker", "refjs.raft", "refjs.conform", "sim"):
         section = page.partition(f"\n## `{package}`\n")[2].partition("\n```")[0]
@@ -166,8 +166,8 @@ def test_the_page_lists_what_is_declared() -> None:
 
 
 @pytest.mark.slow
-def test_examples_have_types(tmp_path: Path) -> None:
-    """`mypy --strict` finds nothing in the programs, and everything that they import has a type."""
+def test_examples_pass_mypy_strict(tmp_path: Path) -> None:
+    """`mypy --strict` finds no errors in the programs, and everything that they import is typed."""
     for example in EXAMPLES:
         (tmp_path / f"{example.name.replace('-', '_')}.py").write_text(example.code)
     command = [

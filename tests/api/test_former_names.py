@@ -1,4 +1,4 @@
-"""Names of modules that have moved: they lead to the very same module, wherever Python asks for them."""
+"""The former name of a moved module resolves to the same module object, however Python looks it up."""
 
 from __future__ import annotations
 
@@ -37,8 +37,8 @@ if __name__ == "__main__":
 
 
 @pytest.mark.parametrize("former", MOVED)
-def test_the_same_module(former: str) -> None:
-    """An old name gives the module that has a new one, unchanged, and says from where to import."""
+def test_old_module_name_imports_the_new_module_with_a_warning(former: str) -> None:
+    """An old name gives the moved module unchanged, and warns with the new import path."""
     sys.modules.pop(former, None)
     with pytest.warns(DeprecationWarning, match=f"{former} has moved: import from sim") as reported:
         module = importlib.import_module(former)
@@ -48,8 +48,8 @@ def test_the_same_module(former: str) -> None:
     assert importlib.import_module(former) is module, "the second import says nothing"
 
 
-def test_reloading() -> None:
-    """A package that is loaded again finds old names as before, once."""
+def test_reloading_the_package_adds_no_second_import_hook() -> None:
+    """A reloaded package still has exactly one finder for the old names."""
     finders = len(sys.meta_path)
     importlib.reload(sim.former_names)
     importlib.reload(sim)
@@ -57,14 +57,14 @@ def test_reloading() -> None:
 
 
 @pytest.mark.filterwarnings("ignore:sim.plan has moved")
-def test_pickles() -> None:
-    """What was pickled under an old name is read, and what is pickled now has the new one."""
+def test_pickles_with_old_module_names_still_load() -> None:
+    """A pickle with an old module name can be read, and new pickles use the new name."""
     assert pickle.loads(b"csim.plan\nPlan\n.") is plan.Plan
     assert b"sim.plans.plan" in pickle.dumps(plan.Plan)
 
 
-def test_other_processes(tmp_path: Path) -> None:
-    """A program that imports old names hands its work to processes that begin with nothing."""
+def test_old_module_names_work_in_spawned_processes(tmp_path: Path) -> None:
+    """A program that imports old names can pass work to freshly started processes."""
     (tmp_path / "program.py").write_text(PROGRAM)
     environment = {"PYTHONPATH": str(ROOT), "HOME": str(tmp_path)}
     done = subprocess.run(

@@ -24,7 +24,7 @@ def test_a_former_name_selects_the_same_scenario(former: str, current: str) -> N
     assert [name for name in SCENARIOS if name in {former, current}] == [current]
 
 
-def test_both_names_give_the_same_events() -> None:
+def test_former_and_current_scenario_names_give_the_same_events() -> None:
     """The former name keeps its fingerprint, and the current name changes only the first record."""
     former, current = (run(SCENARIOS[name], 1).history for name in ("raft_anything", "raft_fuzz"))
 
@@ -32,7 +32,7 @@ def test_both_names_give_the_same_events() -> None:
     assert former.records[1:] == current.records[1:]
 
 
-def test_former_python_names() -> None:
+def test_former_python_names_are_aliases() -> None:
     """Each former name is an alias of the current one."""
     outcome = run(SCENARIOS["raft_fuzz"], 1, film=True)
 
@@ -42,7 +42,7 @@ def test_former_python_names() -> None:
     assert outcome.history.footage is outcome.history.capture is not None
 
 
-def test_former_names_in_commands(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_commands_accept_former_names(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """A history with a former scenario name replays, and ``judge`` prints what ``check`` prints."""
     path = tmp_path / "run.jsonl"
     run(SCENARIOS["raft_anything"], 1).history.save(path)

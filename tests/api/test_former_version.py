@@ -40,14 +40,14 @@ def listed(section: str) -> list[str]:
 
 @pytest.fixture(autouse=True)
 def _quietly() -> Iterator[None]:
-    """Let names that have moved warn, as they should."""
+    """Ignore the deprecation warnings of moved names, which are expected."""
     with warnings.catch_warnings():
         warnings.simplefilter("ignore", DeprecationWarning)
         yield
 
 
 def imports(code: str) -> dict[str, tuple[str, str]]:
-    """Return what a program imports of ours: module and name, by the name that the program gives it."""
+    """Return the module and name of each import from this project, keyed by the name that the program uses."""
     found: dict[str, tuple[str, str]] = {}
     for node in ast.walk(ast.parse(code)):
         if isinstance(node, ast.ImportFrom) and node.module and node.module.partition(".")[0] in OURS:
@@ -64,21 +64,21 @@ def load(module: str, name: str) -> Any:  # noqa: ANN401 - whatever a program ma
 
 
 @pytest.mark.parametrize("page", PROGRAMS)
-def test_imports(page: str) -> None:
-    """Everything that a program on a page imported can be imported."""
+def test_documented_imports_still_work(page: str) -> None:
+    """Everything that a documented program imported can still be imported."""
     for module, name in imports(PROGRAMS[page]).values():
         load(module, name)
 
 
 @pytest.mark.parametrize("page", PROGRAMS)
-def test_arguments(page: str) -> None:
-    """Every function and class that a program on a page called takes the arguments that it was given."""
+def test_documented_call_arguments_are_still_accepted(page: str) -> None:
+    """Every function and class that a documented program called still accepts the same arguments."""
     known = imports(PROGRAMS[page])
     for call in ast.walk(ast.parse(PROGRAMS[page])):
         if isinstance(call, ast.Call) and isinstance(call.func, ast.Name) and call.func.id in known:
             module, name = known[call.func.id]
             if isinstance(load(module, name), NewType):
-                continue  # it has no signature, and takes exactly one argument
+                continue  # A NewType has no signature, and takes exactly one argument.
             given = [each for each in call.args if not isinstance(each, ast.Starred)]
             named = {keyword.arg: None for keyword in call.keywords if keyword.arg}
             try:
@@ -88,15 +88,15 @@ def test_arguments(page: str) -> None:
 
 
 def with_names_of_today(code: str) -> str:
-    """Return a program that imports modules from where they are: mypy knows no others."""
+    """Return the program with the current module names, which are the only ones that mypy knows."""
     for former, position in MOVED.items():
         code = code.replace(f"from {former} import", f"from {position.module} import")
     return code
 
 
 @pytest.mark.slow
-def test_attributes(tmp_path: Path) -> None:
-    """mypy knows every attribute, method and argument that a program on a page used."""
+def test_documented_attributes_still_exist(tmp_path: Path) -> None:
+    """mypy finds every attribute, method and argument that a documented program used."""
     for number, code in enumerate(PROGRAMS.values()):
         (tmp_path / f"program_{number}.py").write_text(with_names_of_today(code))
     # The examples of one page reuse variable names for values of different types.
@@ -119,13 +119,13 @@ def test_attributes(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", listed("modules"))
-def test_modules(name: str) -> None:
-    """Every module that a page named is there."""
+def test_documented_modules_still_exist(name: str) -> None:
+    """Every module that the documentation named still exists."""
     assert documented.is_there(name), f"a release documented {name}, which is not there now"
 
 
-def test_python_m() -> None:
-    """What was run by ``python -m`` can be: each is loaded as that would, up to its last lines."""
+def test_documented_python_m_modules_still_load() -> None:
+    """Each module documented for ``python -m`` loads in the same way, except for its main block."""
     load_all = (
         "import runpy, sys\n"
         "for name in sys.argv[1:]:\n"
@@ -138,8 +138,8 @@ def test_python_m() -> None:
 
 
 @pytest.mark.parametrize("command", listed("flags"))
-def test_flags(command: str) -> None:
-    """Every command has the flags that it had."""
+def test_documented_flags_still_exist(command: str) -> None:
+    """Every command still has the flags that it had in earlier releases."""
     lost = {flag for table in TABLES.values() for flag in table["flags"].get(command, ())} - set(
         documented.flags().get(command, [])
     )
@@ -147,19 +147,19 @@ def test_flags(command: str) -> None:
 
 
 @pytest.mark.parametrize("line", listed("commands"))
-def test_commands(line: str) -> None:
-    """Every command line on a page is understood."""
+def test_documented_command_lines_are_still_accepted(line: str) -> None:
+    """Every documented command line is still accepted."""
     assert documented.accepts(line), f"a release documented `{line}`, which is refused now"
 
 
-def test_targets() -> None:
-    """Every target of make that a page named is there."""
+def test_documented_make_targets_still_exist() -> None:
+    """Every make target that the documentation named still exists."""
     makefile = (ROOT / "Makefile").read_text()
     assert [target for target in listed("targets") if not re.search(rf"^{target}:", makefile, re.MULTILINE)] == []
 
 
-def test_fixtures(tmp_path: Path) -> None:
-    """A project that names the plugin gets both fixtures, and may call what it documented of them."""
+def test_documented_fixtures_still_work(tmp_path: Path) -> None:
+    """A project that enables the plugin gets both fixtures, with their documented methods and attributes."""
     (tmp_path / "conftest.py").write_text('pytest_plugins = ["refjs.testing.plugin"]\n')
     (tmp_path / "test_it.py").write_text(
         "def test_it(refjs_server, virtual_server):\n"

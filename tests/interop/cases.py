@@ -1,4 +1,4 @@
-"""What each program plays, behind which configuration of the server, and who it says it is."""
+"""The scenarios that each client program runs, with their server configurations and credentials."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def _users(directory: Path) -> tuple[str, dict[str, dict[str, str]]]:
 
 
 def _operator(directory: Path) -> tuple[str, dict[str, dict[str, str]]]:
-    """Return the configuration of an operator with one account, a good user and one of an account it does not know."""
+    """Return the configuration of an operator with one account, a valid user, and a user of an unknown account."""
     operator, system = identities.operator_key(), identities.account_key()
     account, unknown = identities.account_key(), identities.account_key()
     limits = {**identities.UNLIMITED, **identities.JETSTREAM}
@@ -82,7 +82,7 @@ def _operator(directory: Path) -> tuple[str, dict[str, dict[str, str]]]:
 
 
 def _old_operator(directory: Path) -> tuple[str, dict[str, str]]:
-    """Return what an operator of before 2020 has: tokens of version 1 for itself, its accounts and a user."""
+    """Return a setup from before 2020, with version 1 JWTs for the operator, its accounts and a user."""
     operator, system = identities.operator_key(), identities.account_key()
     account, key = identities.account_key(), identities.user_key()
     old, limits = identities.first_version_token, dict[str, object](limits=identities.UNLIMITED)
@@ -100,7 +100,7 @@ def _old_operator(directory: Path) -> tuple[str, dict[str, str]]:
 
 
 def _tls(directory: Path) -> tuple[str, dict[str, str], dict[str, str]]:
-    """Return the keys of a ``tls`` block, the environment that trusts it, and that which shows a certificate too."""
+    """Return the settings of a ``tls`` block, an environment that trusts it, and one with a client certificate too."""
     authority = Authority(directory)
     server, client = authority.server(), authority.client()
     block = f'cert_file: "{server.cert_file}"\nkey_file: "{server.key_file}"\nca_file: "{authority.ca_file}"'
@@ -109,7 +109,7 @@ def _tls(directory: Path) -> tuple[str, dict[str, str], dict[str, str]]:
 
 
 PLAIN: Final = ("core", "streams", "kv", "object", "identity", "reconnect")
-"""What needs nothing but a server with JetStream."""
+"""The scenarios that need only a server with JetStream."""
 
 NAMES: Final = (
     *PLAIN,
@@ -129,7 +129,7 @@ NAMES: Final = (
 
 
 def cases(directory: Path) -> dict[str, Case]:
-    """Return every case by its name; secrets and certificates are written into ``directory``."""
+    """Return every case by name. Secrets and certificates are written to ``directory``."""
     users, who = _users(directory)
     operator, holder = _operator(directory)
     old_operator, old_holder = _old_operator(directory)

@@ -1,4 +1,4 @@
-"""A page in a headless browser, over WebSocket: it sees the same of both servers."""
+"""A page in a headless browser gets the same results from both servers over WebSocket."""
 
 from __future__ import annotations
 
@@ -37,8 +37,8 @@ def _visit(server: ServerProcess, page: Path, home: Path) -> list[str]:
 
 @pytest.mark.req("CFG-WS-001", "CFG-WS-003")
 @pytest.mark.parametrize("compression", ["true", "false"])
-def test_a_page_sees_no_difference(compression: str, tmp_path: Path) -> None:
-    """A page publishes, subscribes, asks and stores over WebSocket, and comes to its end, with either server."""
+def test_browser_client_gets_the_same_results_from_both_servers(compression: str, tmp_path: Path) -> None:
+    """With either server, a page publishes, subscribes, sends requests and stores messages over WebSocket."""
     chromium()
     page = build_page()
     config = f"websocket {{ port: -1, no_tls: true, compression: {compression} }}"

@@ -1,4 +1,4 @@
-"""Each scenario, by each official client, on both servers: what the client saw must be the same, line for line."""
+"""Each official client runs each scenario on both servers, and its output must be the same line for line."""
 
 from __future__ import annotations
 
@@ -29,8 +29,10 @@ def _known(tmp_path_factory: pytest.TempPathFactory) -> dict[str, Case]:
 
 @pytest.mark.parametrize("name", NAMES)
 @pytest.mark.parametrize("language", LANGUAGES)
-def test_a_client_sees_no_difference(language: str, name: str, known: dict[str, Case]) -> None:
-    """A program of an official client prints the same with refjs as with nats-server, and comes to its end."""
+def test_official_client_gets_the_same_results_from_both_servers(
+    language: str, name: str, known: dict[str, Case]
+) -> None:
+    """The program of an official client finishes, and prints the same with refjs as with nats-server."""
     if (language, name) in _CANNOT:
         pytest.skip(_CANNOT[language, name])
     command, case = program(language), known[name]
@@ -43,7 +45,7 @@ def test_a_client_sees_no_difference(language: str, name: str, known: dict[str, 
 
 
 def play(command: list[str], case: Case, server: ServerProcess) -> list[str]:
-    """Return what the program prints, with addresses taken out; restart the server when it asks for that."""
+    """Return the program's output without addresses. Restart the server when the program requests it."""
     address = f"{server.host}:{server.port}"
     scheme = "tls" if "NATS_CA" in case.environment else "nats"
     environment = {**os.environ, **case.environment, "NATS_URL": f"{scheme}://{address}"}
@@ -74,7 +76,7 @@ def play(command: list[str], case: Case, server: ServerProcess) -> list[str]:
 
 
 def _await_request(running: subprocess.Popen[str], server: ServerProcess) -> None:
-    """Read up to the request for a restart, and grant it."""
+    """Read the output up to the request for a restart, and then restart the server."""
     assert running.stdin is not None
     assert running.stdout is not None
     for line in running.stdout:

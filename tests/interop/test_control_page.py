@@ -62,7 +62,7 @@ def expect(page: Browser, region: str, text: str) -> None:
     page.wait_for(f"document.getElementById('{region}').textContent.includes({json.dumps(text)})")
 
 
-def test_the_keyboard_leads_to_an_explanation(server: Control, chromium: Browser) -> None:
+def test_explanations_are_reachable_by_keyboard_and_markup_is_escaped(server: Control, chromium: Browser) -> None:
     """A user finds why a consumer is blocked and why a message is gone, and users' markup stays text."""
     server.fault("drop", subject="orders.old")
     press(chromium, "ORDERS")
@@ -82,7 +82,7 @@ def test_the_keyboard_leads_to_an_explanation(server: Control, chromium: Browser
 
 
 def test_the_page_moves_the_clock_and_changes_faults(server: Control, chromium: Browser) -> None:
-    """The buttons advance the server's clock, and add and heal a rule. Bad input gets the server's sentence."""
+    """The buttons advance the server's clock, and add and heal a rule. Invalid input shows the server's error."""
     before = server.now()
     press(chromium, "Advance")
     expect(chromium, "status", "ORDERS > billing")

@@ -55,7 +55,7 @@ def _contents(server: ServerProcess, home: Path) -> dict[str, object]:
 
 
 @pytest.mark.req("CFG-JS-010", "CFG-JS-011")
-def test_an_account_moves_to_refjs_and_back(tmp_path: Path) -> None:
+def test_account_migrates_to_refjs_and_back_unchanged(tmp_path: Path) -> None:
     """Streams, buckets and consumers arrive unchanged, and starting the wrong server on a store loses nothing."""
     backup, restore = (
         re.findall(rf"^nats (account {verb}.*)$", _GUIDE.read_text(), re.MULTILINE)[0] for verb in ("backup", "restore")

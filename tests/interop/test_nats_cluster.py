@@ -1,4 +1,4 @@
-"""An operator of a cluster sees the same by the ``nats`` command, whether its servers are refjs or nats-server."""
+"""The ``nats`` command shows an operator the same for a cluster of refjs as for a cluster of nats-server."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ def _pair(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
 
 
 def _until(cluster: ClusterProcesses, line: str, home: Path) -> None:
-    """Ask until the answer is yes: a cluster needs a while to find its leader."""
+    """Repeat a command until it succeeds, because a cluster needs time to elect its leader."""
     for _ in range(100):
         if ask(cluster.servers["n1"], "admin", line, home)[0] == 0:
             return
@@ -74,8 +74,8 @@ def _until(cluster: ClusterProcesses, line: str, home: Path) -> None:
 
 
 @pytest.mark.req("CLU-CHG-001", "CLU-CHG-005", "CLU-CHG-006", "CLU-MET-006", "CLU-CHG-010", "EVT-MON-016")
-def test_an_operator_of_a_cluster_sees_no_difference(pair: Pair, tmp_path: Path) -> None:
-    """Every command ends alike, and says the same, but for who leads and for figures."""
+def test_cluster_admin_commands_give_the_same_output(pair: Pair, tmp_path: Path) -> None:
+    """Every command has the same exit code, and reports have the same text apart from leaders and numbers."""
     for user, line in _LINES:
         if "stream-check" in line:
             time.sleep(2)  # Followers learn of the last commit with the next heartbeat.
@@ -91,8 +91,8 @@ def _plain(text: str) -> list[str]:
     return without_numbers(_LEADERS.sub("", text)).splitlines()
 
 
-def test_a_dead_server_is_removed(pair: Pair, tmp_path: Path) -> None:
-    """``nats server raft peer-remove`` takes a server out that is gone, and the report has one less."""
+def test_peer_remove_removes_a_dead_server(pair: Pair, tmp_path: Path) -> None:
+    """``nats server raft peer-remove`` removes a dead server, and the meta group then has one member fewer."""
     for cluster in pair:
         cluster.servers["n3"].kill()
         if cluster is pair[0]:  # If n3 was its meta leader, nats-server needs several seconds to elect another.

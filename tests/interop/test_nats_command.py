@@ -1,4 +1,4 @@
-"""The ``nats`` command, as an operator and as a developer use it, prints the same of both servers."""
+"""The ``nats`` command prints the same for both servers, in the commands of operators and of developers."""
 
 from __future__ import annotations
 
@@ -155,22 +155,24 @@ def without_numbers(text: str) -> str:
 
 
 def shape(value: object) -> Shape:
-    """Return the keys of a JSON value, in order, and the types of its leaves; of a list the first element counts.
+    """Return the keys of a JSON value in order, with the types of its leaves. Only a list's first element counts.
 
-    A nats-server that was built from its module names no commit.
+    A nats-server that was built from its Go module reports no commit.
     """
     if isinstance(value, dict):
         return {key: shape(each) for key, each in value.items() if key != "git_commit"}
     if isinstance(value, list):
         return [shape(each) for each in value[:1]]
     if isinstance(value, float):
-        return "int"  # Go writes a whole one like an integer
+        return "int"  # Go writes a whole float like an integer.
     return type(value).__name__
 
 
 @pytest.mark.parametrize("line", _AS_USER)
-def test_a_developer_sees_no_difference(line: str, pair: tuple[ServerProcess, ServerProcess], tmp_path: Path) -> None:
-    """What ``nats`` prints of streams, consumers, buckets and accounts is the same, times and ids apart."""
+def test_user_commands_give_the_same_output(
+    line: str, pair: tuple[ServerProcess, ServerProcess], tmp_path: Path
+) -> None:
+    """``nats`` prints the same about streams, consumers, buckets and accounts, apart from times and IDs."""
     counted = line.startswith(("account report", "server check jetstream", "bench"))
     clean = without_numbers if counted else steady
     (code, expected), (ours, seen) = [ask(server, "ann", line, tmp_path) for server in pair]
@@ -180,15 +182,19 @@ def test_a_developer_sees_no_difference(line: str, pair: tuple[ServerProcess, Se
 
 
 @pytest.mark.parametrize("line", _AS_OPERATOR)
-def test_an_operator_sees_no_difference(line: str, pair: tuple[ServerProcess, ServerProcess], tmp_path: Path) -> None:
-    """What ``nats`` prints of the server and its accounts has the same lines and columns; figures may differ."""
+def test_system_account_commands_give_the_same_output(
+    line: str, pair: tuple[ServerProcess, ServerProcess], tmp_path: Path
+) -> None:
+    """``nats`` prints the same lines and columns about the server and its accounts. Numbers may differ."""
     (code, expected), (ours, seen) = [ask(server, "admin", line, tmp_path) for server in pair]
     assert without_numbers(seen).splitlines() == without_numbers(expected).splitlines()
     assert ours == code
 
 
 @pytest.mark.parametrize("line", _REQUESTS)
-def test_a_page_has_the_same_fields(line: str, pair: tuple[ServerProcess, ServerProcess], tmp_path: Path) -> None:
+def test_server_request_responses_have_the_same_fields(
+    line: str, pair: tuple[ServerProcess, ServerProcess], tmp_path: Path
+) -> None:
     """Each page that ``nats server request`` fetches has the same fields, of the same types, in the same order."""
     (_, expected), (_, seen) = [ask(server, "admin", f"server request {line}", tmp_path) for server in pair]
     if not expected.lstrip().startswith("{"):
@@ -199,7 +205,9 @@ def test_a_page_has_the_same_fields(line: str, pair: tuple[ServerProcess, Server
 
 
 @pytest.mark.req("STR-SNAP-004", "STR-RST-003")
-def test_backups_go_from_one_server_to_the_other(pair: tuple[ServerProcess, ServerProcess], tmp_path: Path) -> None:
+def test_stream_backup_is_restored_by_the_other_server(
+    pair: tuple[ServerProcess, ServerProcess], tmp_path: Path
+) -> None:
     """``nats stream backup`` of one server is restored by the other, and back, and ``nats`` shows the same."""
     real, ours = pair
     for line in ("stream add SAVED --subjects=saved.> --defaults", "consumer add SAVED C --pull --defaults"):

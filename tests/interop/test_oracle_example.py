@@ -1,4 +1,4 @@
-"""The unit test on docs/oracle.md: a program in another language asks the reference about a piece of its own server."""
+"""The unit test in docs/oracle.md, in which a program in another language checks its own code against the oracle."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _SECONDS: Final = 120
 
 
 def run(program: str, folder: Path) -> tuple[int, str]:
-    """Return the exit code of a test program, and what it printed; ``refjs`` is the one of this clone."""
+    """Return the exit code and the output of a test program, which uses the ``refjs`` of this clone."""
     command = folder / "refjs"
     command.write_text(f'#!/bin/sh\nPYTHONPATH="{ROOT}" exec "{sys.executable}" -m refjs "$@"\n')
     command.chmod(0o755)
@@ -48,8 +48,8 @@ def run(program: str, folder: Path) -> tuple[int, str]:
     ],
     ids=["as it stands", "a nanosecond too long", "prolonged by duplicates"],
 )
-def test_the_program_on_the_page(right: str, wrong: str, tmp_path: Path) -> None:
-    """The program passes as it stands, in fifty lines, and fails where the window that it tests has a mistake."""
+def test_documented_example_passes_and_catches_injected_bugs(right: str, wrong: str, tmp_path: Path) -> None:
+    """The program has at most fifty lines, passes unchanged, and fails if the window that it tests has a bug."""
     found = _PROGRAM.search((ROOT / "docs" / "oracle.md").read_text(encoding="utf-8"))
     assert found is not None
     assert found[1].count("\n") <= 50

@@ -1,4 +1,4 @@
-"""The exporter for Prometheus reads refjs as it reads the released server."""
+"""The Prometheus exporter gets the same metrics from refjs as from nats-server."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ PAGES: Final = (
 _TIMEOUT_SECONDS: Final = 60.0
 _OWN: Final = re.compile(r'(server_id|server_name|value|cid|port|meta_leader)="[^"]*"')
 _COUNTS: Final = re.compile(r"^(jetstream_(stream|consumer|account)_|gnatsd_varz_(in|out)_msgs|gnatsd_healthz)")
-"""Metrics whose values the history decides, and not the server or the moment."""
+"""The metrics whose values depend only on the workload, and not on the server or the time."""
 
 
 def _metrics(server: ServerProcess) -> dict[str, str]:
-    """Return what the exporter tells of a server with one stream: values by name and labels."""
+    """Return the exporter's metrics for a server with one stream, as values by name and labels."""
     with Requester((server.host, server.port)) as requester:
         requester.ask("STREAM.CREATE.S", {"name": "S", "subjects": ["s.*"], "max_age": 3600 * 10**9})
         requester.ask("CONSUMER.CREATE.S.C", {"stream_name": "S", "config": {"durable_name": "C", "ack_policy": "all"}})
@@ -56,8 +56,8 @@ def _fetch(url: str) -> str:
 
 
 @pytest.mark.req("EVT-MON-001", "EVT-MON-002", "EVT-MON-003")
-def test_the_exporter_sees_no_difference() -> None:
-    """Every metric is there under the same name and labels, and what was stored is told alike."""
+def test_exporter_reports_the_same_metrics_for_both_servers() -> None:
+    """Every metric has the same name and labels, and the metrics about stored data have the same values."""
     with RealServer("-m", "-1", "-n", "S") as real, RefjsServer("-m", "-1", "-n", "S") as ours:
         theirs, mine = _metrics(real), _metrics(ours)
     assert len(theirs) > 150

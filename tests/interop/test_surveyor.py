@@ -85,7 +85,7 @@ def _has_settled(totals: dict[str, int]) -> bool:
 
 
 @pytest.mark.req("EVT-MON-014", "EVT-MON-016", "EVT-MON-017")
-def test_surveyor_sees_no_difference() -> None:
+def test_surveyor_reports_the_same_metrics_for_both_clusters() -> None:
     """Both clusters have the same metrics, with the same totals for streams, consumers and Raft groups."""
     expected = _survey(RealServer, _has_settled)
     assert expected["nats_stream_total_messages"] == 9

@@ -86,7 +86,7 @@ def test_the_timer_cases_pass_on_nats_server_in_real_time(language: str) -> None
 
 @pytest.mark.interop
 @pytest.mark.parametrize("language", ["go", "javascript", "java"])
-def test_the_example_passes(language: str, url: str) -> None:
+def test_example_program_passes_on_a_test_server(language: str, url: str) -> None:
     """The program in ``examples`` passes on a test server."""
     command, folder = example(language)
     environment = os.environ | {"NATS_URL": url}

@@ -1,4 +1,4 @@
-"""The runner of vectors in JavaScript judges servers as ``refjs conform run`` does: docs/conformance.md is enough."""
+"""The JavaScript vector runner gives the same verdicts as ``refjs conform run``, so docs/conformance.md suffices."""
 
 from __future__ import annotations
 
@@ -33,8 +33,8 @@ def run(url: str, *words: str) -> tuple[int, list[str]]:
 
 
 @pytest.mark.parametrize("server", [RefjsServer, RealServer])
-def test_every_vector_is_met(server: type[ServerProcess]) -> None:
-    """Both servers meet all vectors that concern them."""
+def test_both_servers_pass_every_vector(server: type[ServerProcess]) -> None:
+    """Both servers pass all vectors that apply to them."""
     with server() as target:
         code, lines = run(target.url)
     assert (code, len(lines)) == (0, 1), lines
@@ -42,8 +42,8 @@ def test_every_vector_is_met(server: type[ServerProcess]) -> None:
 
 
 @pytest.mark.parametrize("server", [RefjsServer, RealServer])
-def test_generated_vectors_are_met(server: type[ServerProcess], tmp_path: Path) -> None:
-    """Both servers meet what the reference answered in generated cases: here some about streams, and not about time."""
+def test_both_servers_pass_generated_vectors(server: type[ServerProcess], tmp_path: Path) -> None:
+    """Both servers give the reference's responses in a sample of generated stream cases that need no clock."""
     for number, case in enumerate(islice(families.cases(), 0, None, _EACH)):
         if case.rules[0].startswith("STR-") and not needs_time(case.trace):
             (tmp_path / f"{number}.json").write_text(json.dumps(as_vector(case)))
@@ -52,8 +52,8 @@ def test_generated_vectors_are_met(server: type[ServerProcess], tmp_path: Path) 
     assert (code, len(lines)) == (0, 1), lines
 
 
-def test_no_spoiled_vector_is_met(tmp_path: Path) -> None:
-    """A vector whose last expected value is replaced by another one is not met."""
+def test_vector_with_a_wrong_expectation_fails(tmp_path: Path) -> None:
+    """A vector fails if its last expected value is replaced with another."""
     count = 0
     for path in sorted(corpus.VECTORS.glob("*/*.json")):
         vector = json.loads(path.read_text())
@@ -68,8 +68,8 @@ def test_no_spoiled_vector_is_met(tmp_path: Path) -> None:
     assert lines[-1].startswith("{ met: 0, ")
 
 
-def test_a_difference_is_told_with_its_step(tmp_path: Path) -> None:
-    """The report has the id, the step and the first difference; a vector with an unknown step is skipped."""
+def test_failure_report_names_the_step_and_the_difference(tmp_path: Path) -> None:
+    """The report has the ID, the step and the first difference. A vector with an unknown step is skipped."""
     request = {"op": "request", "subject": "$JS.API.INFO"}
     wrong = {**request, "expect": {"json": {"streams": {"$range": [5, None]}}}}
     vector = {"id": "STR-API-020/9", "title": "wrong", "requirements": ["STR-API-020"]}
@@ -87,8 +87,8 @@ def test_a_difference_is_told_with_its_step(tmp_path: Path) -> None:
         )
 
 
-def test_a_missing_server_is_told() -> None:
-    """Where nobody listens the exit code is 3, as that of ``refjs conform run``."""
+def test_unreachable_server_exits_with_code_3() -> None:
+    """If no server is listening, the exit code is 3, as for ``refjs conform run``."""
     with RefjsServer() as target:
         url = target.url
     code, lines = run(url)

@@ -157,7 +157,7 @@ async def publish(url: str) -> int:
     return ack.seq
 
 
-def test_settings(image: Stage) -> None:
+def test_image_exposes_the_official_ports_and_runs_as_non_root(image: Stage) -> None:
     """The image exposes the official ports, runs as a non-root user, and compiles the core by default."""
     assert image.settings["EXPOSE"].split() == ["4222", "8222", "6222"]
     assert int(image.settings["USER"].partition(":")[0]) > 0
@@ -168,7 +168,7 @@ def test_settings(image: Stage) -> None:
 
 
 @pytest.mark.parametrize("package", ["wget", "netcat-openbsd"])
-def test_if_a_health_check_calls_wget_or_nc_then_the_image_has_it(package: str) -> None:
+def test_image_installs_wget_and_nc_for_health_checks(package: str) -> None:
     """The last stage installs the programs that health checks for ``nats:alpine`` use."""
     steps = list(instructions())
     last_stage = max(index for index, (verb, _) in enumerate(steps) if verb == "FROM")
@@ -176,13 +176,13 @@ def test_if_a_health_check_calls_wget_or_nc_then_the_image_has_it(package: str) 
 
 
 @pytest.mark.parametrize("command", ["-v", "version", "nats-server -v", "/nats-server -v", "sh /nats-server -v"])
-def test_command_forms(image: Stage, command: str) -> None:
+def test_entrypoint_accepts_flags_nats_server_and_other_programs(image: Stage, command: str) -> None:
     """The entrypoint accepts flags alone, ``nats-server`` as the first word, and other programs."""
     assert output(image, command).startswith("nats-server: v2.")
 
 
 @pytest.mark.parametrize("config", ["nats-server.conf", "/etc/nats/nats-server.conf"])
-def test_the_default_configuration(image: Stage, config: str) -> None:
+def test_default_config_listens_on_the_exposed_ports(image: Stage, config: str) -> None:
     """Both official paths hold a configuration that listens on the exposed ports."""
     assert "is valid" in output(image, f"--strict -t --config {config}")
     run = parse(["-c", str(image.path(config))])
@@ -191,7 +191,7 @@ def test_the_default_configuration(image: Stage, config: str) -> None:
 
 
 @pytest.mark.parametrize("config", ["/nats-server.conf", "/etc/nats/nats-server.conf"])
-def test_a_mounted_configuration_and_signals(image: Stage, config: str) -> None:
+def test_entrypoint_reads_a_mounted_config_and_handles_signals(image: Stage, config: str) -> None:
     """Without a command the server reads the mounted file, and the entrypoint's own process handles signals."""
     path = image.path(config)
     original = path.read_text()
@@ -209,7 +209,7 @@ def test_a_mounted_configuration_and_signals(image: Stage, config: str) -> None:
         path.write_text(original)
 
 
-def test_a_compose_service(image: Stage) -> None:
+def test_compose_command_serves_jetstream_and_keeps_data_on_restart(image: Stage) -> None:
     """A typical command serves JetStream and health checks, and keeps its data across a restart."""
     with Container(image, "-js -sd /data -m -1 -a 127.0.0.1 -p -1") as container:
         assert asyncio.run(publish(container.url)) == 1

@@ -1,4 +1,4 @@
-"""Tests of a project that has refjs without any extra; ``test_install`` runs them and checks their types there."""
+"""Tests of a project that uses refjs without extras. ``test_install`` runs and type-checks them in that project."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ from refjs.models.raft_small import Scope
 from refjs.testing import VirtualServer
 
 
-def test_a_virtual_server(virtual_server: VirtualServer) -> None:
-    """The fixture greets a client."""
+def test_virtual_server_fixture_sends_info(virtual_server: VirtualServer) -> None:
+    """The fixture sends INFO to a new client."""
     greeting = virtual_server.connect().receive()
     assert_type(greeting, bytes)
     assert greeting.startswith(b"INFO ")
 
 
-def test_a_model() -> None:
+def test_raft_model_check_passes_in_a_small_scope() -> None:
     """Raft is explored in a small scope."""
     row = explore_scope(Scope("one term, one entry", terms_max=1, log_max=1, crash=False), expected="")
     assert_type(row, Row)

@@ -1,4 +1,4 @@
-"""Tests of a project that has ``refjs[server]``; ``test_install`` runs them and checks their types there."""
+"""Tests of a project that uses ``refjs[server]``. ``test_install`` runs and type-checks them in that project."""
 
 from __future__ import annotations
 
@@ -8,14 +8,14 @@ from typing import assert_type
 from refjs.testing import InProcessServer, RefjsServer
 
 
-def test_a_server_in_this_process(refjs_server: InProcessServer) -> None:
-    """The fixture listens."""
+def test_server_fixture_accepts_a_connection(refjs_server: InProcessServer) -> None:
+    """The fixture accepts a TCP connection and sends INFO."""
     assert_type(refjs_server.url, str)
     with socket.create_connection(("127.0.0.1", refjs_server.port)) as client:
         assert client.recv(5) == b"INFO "
 
 
-def test_a_server_as_a_process() -> None:
-    """``refjs serve`` starts, and ends when it is asked to."""
+def test_server_process_starts_and_exits_zero() -> None:
+    """``refjs serve`` starts, and exits cleanly when it is stopped."""
     with RefjsServer() as server:
         assert server.stop() == 0

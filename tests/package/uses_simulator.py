@@ -1,4 +1,4 @@
-"""Tests of a project that has ``refjs[sim]``; ``test_install`` runs them and checks their types there."""
+"""Tests of a project that uses ``refjs[sim]``. ``test_install`` runs and type-checks them in that project."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import assert_type
 from sim import SCENARIOS, Plan, run
 
 
-def test_a_run() -> None:
+def test_scenario_runs_and_exposes_its_plan() -> None:
     """A scenario runs, and its plan can be read."""
     done = run(SCENARIOS["raft_group"], seed=1)
     assert_type(done.plan, Plan)

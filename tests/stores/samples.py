@@ -1,7 +1,7 @@
-"""Stores as servers wrote them: ``python -m tests.stores.samples FOLDER`` writes a sample of each kind.
+"""Sample stores as servers wrote them. ``python -m tests.stores.samples FOLDER`` writes one of each kind.
 
-A sample is a ZIP file for each server's disk, and what clients were told of it at the end.  Those of a released version
-stay as they are: every later version opens them (``test_samples.py``).
+A sample has a ZIP file of each server's disk, and the final API responses that describe its contents. The samples of a
+released version never change, and every later version must open them (``test_samples.py``).
 """
 
 from __future__ import annotations
@@ -35,12 +35,12 @@ Ask = Callable[[str, bytes, bytes], MsgReceived | None]
 
 
 def keys_of(kind: str) -> Keyring:
-    """Return what a sample is encrypted with."""
+    """Return the keys with which a sample is encrypted."""
     return ConfiguredKeys(AES, "sample") if kind.endswith("encrypted") else NoKeys()
 
 
 def lone(disk: MemoryDisk, kind: str, now: Nanos = EPOCH) -> Ask:
-    """Start a server that is alone on ``disk``, and return how it is asked."""
+    """Start a standalone server on ``disk``, and return a function that sends requests to it."""
     server = VirtualServer(BrokerOptions(server_name="n1", incremental=True), now=now, disk=disk, keys=keys_of(kind))
     client = server.connect()
     client.send(wire.connect(b'{"verbose":false,"headers":true}') + wire.sub(b"answer", b"1"))
@@ -51,7 +51,7 @@ def lone(disk: MemoryDisk, kind: str, now: Nanos = EPOCH) -> Ask:
             client.send(wire.hpub(subject.encode(), block, payload, b"answer"))
         else:
             client.send(wire.pub(subject.encode(), payload, b"answer"))
-        server.advance(SECOND // 1000)  # what is done in parts is done then
+        server.advance(SECOND // 1000)  # Incremental work finishes in this time.
         answers = [event for event in ClientParser().feed(client.receive()) if isinstance(event, MsgReceived)]
         return answers[-1] if answers else None
 
@@ -59,7 +59,7 @@ def lone(disk: MemoryDisk, kind: str, now: Nanos = EPOCH) -> Ask:
 
 
 def joined(net: ClusterNet) -> Ask:
-    """Return how a cluster is asked."""
+    """Return a function that sends requests to a cluster."""
     client = net.connect("n1")
 
     def ask(subject: str, payload: bytes, block: bytes) -> MsgReceived | None:
@@ -71,14 +71,14 @@ def joined(net: ClusterNet) -> Ask:
 
 
 def api(ask: Ask, endpoint: str, body: Json = None) -> Json:
-    """Ask the JetStream API."""
+    """Send a request to the JetStream API."""
     answer = ask(f"$JS.API.{endpoint}", b"" if body is None else json.dumps(body).encode(), b"")
     assert answer is not None, endpoint
     return json.loads(answer.payload)
 
 
 def fill(ask: Ask, replicas: int, storage: str = "file", *, sweeps: bool = True) -> None:
-    """Store a little of everything that has a place of its own in a store. ``sweeps`` makes the sample much larger."""
+    """Store some data of every kind that has its own representation on disk. ``sweeps`` makes it much larger."""
     kept_as: Json = {"num_replicas": replicas, "storage": storage}
     streams: dict[str, Json] = {
         "ORDERS": {"subjects": ["orders.>"], "duplicate_window": 3600 * SECOND, "metadata": {"team": "shop"}},
@@ -101,7 +101,7 @@ def fill(ask: Ask, replicas: int, storage: str = "file", *, sweeps: bool = True)
     for number in range(4):
         job = ask("$JS.API.CONSUMER.MSG.NEXT.WORK.worker", b"", b"")
         assert job is not None
-        if number != 1:  # which is to be delivered again
+        if number != 1:  # This one is left for redelivery.
             ask(job.reply.decode(), b"+ACK", b"")
     api(ask, "STREAM.MSG.DELETE.ORDERS", {"seq": 7})
     api(ask, "STREAM.PURGE.ORDERS", {"filter": "orders.2", "keep": 5})
@@ -155,10 +155,10 @@ def compress(ask: Ask, kept_as: Json) -> None:
 
 
 def sweep(ask: Ask, kept_as: Json) -> None:
-    """Let a stream lose many messages to a limit and to a purge, which both remove them in parts."""
+    """Remove many messages from a stream by a limit and by a purge, which both work incrementally."""
     config: Json = {"name": "SWEPT", "subjects": ["swept"], **kept_as}
     assert "error" not in api(ask, "STREAM.CREATE.SWEPT", config)
-    kept = FEW + 20  # a little more than goes at once
+    kept = FEW + 20  # Slightly more than one step removes.
     for number in range(2 * kept):
         ask("swept", b"%d" % number, b"")
     assert "error" not in api(ask, "STREAM.UPDATE.SWEPT", {**config, "max_msgs": kept})
@@ -167,7 +167,7 @@ def sweep(ask: Ask, kept_as: Json) -> None:
 
 
 def thin(ask: Ask, kept_as: Json) -> None:
-    """Let streams lose in parts what a limit of each subject, and a consumer that is deleted, leave no reason for."""
+    """Remove messages incrementally through a per-subject limit and through the deletion of a consumer."""
     config: Json = {"name": "THINNED", "subjects": ["thinned.*"], **kept_as}
     assert "error" not in api(ask, "STREAM.CREATE.THINNED", config)
     for number in range(FEW + 40):
@@ -185,7 +185,7 @@ def thin(ask: Ask, kept_as: Json) -> None:
 
 
 def told(ask: Ask) -> Json:
-    """Return what clients are told of everything that is stored, but for what depends on the time or the leader."""
+    """Return the API's view of all stored data, without the fields that depend on the time or the leader."""
     found: dict[str, Json] = {}
     for name in sorted(api(ask, "STREAM.NAMES")["streams"]):
         info = api(ask, f"STREAM.INFO.{name}", {"deleted_details": True})
@@ -207,7 +207,7 @@ def packed(disk: MemoryDisk) -> bytes:
     out = io.BytesIO()
     with ZipFile(out, "w") as archive:
         for name in disk.list(""):
-            archive.writestr(ZipInfo(name), disk.read(name), ZIP_DEFLATED)  # without the time of today
+            archive.writestr(ZipInfo(name), disk.read(name), ZIP_DEFLATED)  # ZipInfo leaves out the current time.
     return out.getvalue()
 
 

@@ -68,7 +68,7 @@ def metadata(files: Files, keys: Keyring) -> Recovered:
 
 @pytest.mark.parametrize("home", samples("cluster"))
 def test_a_clustered_migration_can_be_interrupted_anywhere(home: Path) -> None:
-    """After any write of the migration or of the first compaction, each replica is whole without the other servers."""
+    """After any write of the migration or the first compaction, each replica is complete without other servers."""
     keys, old = keys_of(home.name), unpacked(home / "n1.zip")
     before, disk = {name: old.read(name) for name in old.list("")}, CrashImages(old)
     net = ClusterNet(keys=keys, compact_entries=1)

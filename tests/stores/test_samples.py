@@ -1,10 +1,11 @@
-"""What a released version has stored opens whole in this one, and goes on.
+"""Stores that released versions wrote open without loss in this version, and keep working.
 
-``version_1`` was written by commit 786e1ac, with the program in ``samples``; ``version_2`` has removals in parts, too,
-``version_3`` an index in columns, and ``version_4`` messages of streams in memory beside the logs of their groups.
+``version_1`` was written by commit 786e1ac, with the program in ``samples``. ``version_2`` adds incremental removals,
+``version_3`` a columnar index, and ``version_4`` the messages of memory streams beside the logs of their groups.
 ``version_5`` has salted checksums, Raft log files as segments, compact index pages and compressed segments.
 ``version_7`` adds only two kinds of log entry, so it has two samples.
-A version that stores something in another way adds a folder, and a line to docs/durability.md; the older folders stay.
+
+A version that changes the format adds a folder here and a line to docs/durability.md. The older folders stay.
 """
 
 from __future__ import annotations
@@ -27,11 +28,11 @@ from tests.support.cluster_net import ClusterNet
 VERSIONS: Final = sorted(Path(__file__).parent.glob("version_*"))
 SAMPLES: Final = [home for version in VERSIONS for home in sorted(version.iterdir())]
 LATER: Final = 60 * SECOND
-"""The samples took some seconds of virtual time."""
+"""Writing the samples took a few seconds of virtual time."""
 
 
 def reopened(home: Path) -> Ask:
-    """Start servers of this version on what a sample has."""
+    """Start servers of this version on the disks of a sample."""
     if not (home / "n2.zip").exists():
         return lone(unpacked(home / "n1.zip"), home.name, EPOCH + LATER)
     return joined(reopened_cluster(home))
@@ -54,8 +55,8 @@ def reopened_cluster(home: Path) -> ClusterNet:
 
 
 @pytest.mark.parametrize("home", SAMPLES, ids=lambda home: f"{home.parent.name}-{home.name}")
-def test_a_store_opens_whole(home: Path) -> None:
-    """Clients are told the same of every stream, message and consumer; duplicates are known, and what is due comes."""
+def test_store_of_each_released_format_opens_without_loss(home: Path) -> None:
+    """Streams, messages and consumers are unchanged, duplicates are detected, and due messages are redelivered."""
     ask = reopened(home)
     written = re.sub(r'"_nats.ver":"[^"]+"', f'"_nats.ver":"{DEFAULT.release}"', (home / "told.json").read_text())
     assert told(ask) == json.loads(written)
@@ -73,7 +74,7 @@ def test_a_store_opens_whole(home: Path) -> None:
 
 
 @pytest.mark.req("STR-MDEL-001")
-def test_a_store_with_the_wrong_page_bounds_of_0_3_0_survives_a_secure_delete() -> None:
+def test_secure_delete_is_safe_with_the_wrong_page_bounds_of_0_3_0() -> None:
     """Every replica keeps the other messages of the burst, which 0.3.0 destroyed, and erases the deleted one."""
     home = Path(__file__).parent / "wrong_bounds"
     net = reopened_cluster(home)
@@ -91,7 +92,7 @@ def test_a_store_with_the_wrong_page_bounds_of_0_3_0_survives_a_secure_delete() 
         assert told(joined(net))["S"][1] == [each for each in messages if each["seq"] != 4]
 
 
-def test_there_are_samples() -> None:
+def test_samples_exist_for_the_first_and_the_current_format() -> None:
     """Every kind of store has a sample of the first version."""
     assert [folder.name for folder in VERSIONS][:1] == ["version_1"]
     assert {path.name for path in VERSIONS[0].iterdir()} == set(KINDS)

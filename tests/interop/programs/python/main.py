@@ -1,7 +1,7 @@
-"""Scenarios of the official Python client.
+"""Scenarios for the official Python client.
 
-``main.py SCENARIO`` connects as the environment says, prints what it saw, a fact a line, and then ``done``.
-The lines hold nothing that may differ between two runs: both servers must print the same.
+``main.py SCENARIO`` connects as the environment specifies, prints one observation per line, and then prints ``done``.
+The lines contain nothing that varies between runs, so the output must be the same for both servers.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ async def refusal(work: Awaitable[object]) -> str:
 
 
 def tls() -> ssl.SSLContext:
-    """Return a context that trusts the authority of the environment, and shows our certificate where there is one."""
+    """Return a context that trusts the environment's authority, and presents its client certificate if it has one."""
     context = ssl.create_default_context(cafile=os.environ["NATS_CA"])
     if "NATS_CERT" in os.environ:
         context.load_cert_chain(os.environ["NATS_CERT"], os.environ["NATS_KEY"])
@@ -57,11 +57,11 @@ def tls() -> ssl.SSLContext:
 
 
 async def quiet(_: Exception) -> None:
-    """Let the client's own report of an error pass."""
+    """Ignore the errors that the client reports."""
 
 
 async def connect(url: str = "NATS_URL", **more: Any) -> Client:  # noqa: ANN401 - the client's own options
-    """Connect as the environment says."""
+    """Connect as the environment specifies."""
     env = os.environ
     options: dict[str, Any] = {"connect_timeout": 5, "error_cb": quiet, "allow_reconnect": False}
     if "NATS_USER" in env:
@@ -81,7 +81,7 @@ async def connect(url: str = "NATS_URL", **more: Any) -> Client:  # noqa: ANN401
 
 
 async def core(client: Client) -> None:
-    """Publish, subscribe, request; queue groups, headers, drain."""
+    """Exercise publish, subscribe, request, queue groups, headers and drain."""
     everything = await client.subscribe("greet.*")
     await client.publish("greet.plain", b"hello")
     await client.publish("greet.headers", b"hello", headers={"Who": "world"})
@@ -125,7 +125,7 @@ async def core(client: Client) -> None:
 
 
 async def streams(client: Client) -> None:
-    """Walk streams and consumers of every kind."""
+    """Exercise streams and every kind of consumer."""
     js = client.jetstream()
     config = StreamConfig("ORDERS", subjects=["orders.>"], storage=StorageType.MEMORY, duplicate_window=60)
     created = (await js.add_stream(config)).config
@@ -198,7 +198,7 @@ async def _work_queue(js: JetStreamContext) -> None:
 
 
 async def kv(client: Client) -> None:
-    """Walk a key-value bucket."""
+    """Exercise a key-value bucket."""
     js = client.jetstream()
     bucket = await js.create_key_value(KeyValueConfig(bucket="CONF", history=3))
     say("put", await bucket.put("a", b"1"), await bucket.put("a", b"2"), await bucket.put("b", b"x"))
@@ -212,10 +212,10 @@ async def kv(client: Client) -> None:
     say("history", [(each.revision, each.value) for each in await bucket.history("a")])
     watcher = await bucket.watchall()
     watched: list[KeyValue.Entry] = []
-    while (each := await watcher.updates(PATIENCE)) is not None:  # type: ignore[no-untyped-call] # the client's
+    while (each := await watcher.updates(PATIENCE)) is not None:  # type: ignore[no-untyped-call] # untyped in nats-py
         watched.append(each)
     say("watch", [(each.key, each.revision, each.operation) for each in watched])
-    await watcher.stop()  # type: ignore[no-untyped-call] # the client's
+    await watcher.stop()  # type: ignore[no-untyped-call] # untyped in nats-py
     await bucket.purge("a")
     say("keys", sorted(await bucket.keys()))
     say("several", await bucket.put("d.1", b"x"), await bucket.put("d.2", b"y"), await bucket.purge("d.*"))
@@ -226,7 +226,7 @@ async def kv(client: Client) -> None:
 
 
 async def objects(client: Client) -> None:
-    """Walk an object store."""
+    """Exercise an object store."""
     store = await client.jetstream().create_object_store("FILES", ObjectStoreConfig(bucket="FILES"))
     data = bytes(number % 251 for number in range(300_000))
     info = await store.put("big", data)
@@ -235,7 +235,7 @@ async def objects(client: Client) -> None:
     await store.put("small", b"hello")
     say("list", sorted(str(each.name) for each in await store.list()))
     say("delete", await refusal(store.delete("small")), await refusal(store.get("small")))
-    await store.seal()  # type: ignore[no-untyped-call] # the client's
+    await store.seal()  # type: ignore[no-untyped-call] # untyped in nats-py
     say("sealed", await refusal(store.put("late", b"x")) != "none")
 
 
@@ -243,21 +243,21 @@ async def objects(client: Client) -> None:
 
 
 async def echo(client: Client) -> bytes:
-    """Return what comes back of a message to ourselves."""
+    """Publish a message to the client's own subscription, and return what arrives."""
     inbox = await client.subscribe("open.echo")
     await client.publish("open.echo", b"back")
     return (await inbox.next_msg(PATIENCE)).data
 
 
 async def identity(client: Client) -> None:
-    """Tell who we are to the server."""
+    """Print the user info that the server has for this client."""
     say("echo", await echo(client))
     answer = await client.request("$SYS.REQ.USER.INFO", b"", PATIENCE)
     say("user", json.loads(answer.data)["data"])
 
 
 async def permissions() -> None:
-    """Do what is not allowed, and then what is."""
+    """Try forbidden operations, and then permitted ones."""
     errors: asyncio.Queue[Exception] = asyncio.Queue()
     client = await connect(error_cb=errors.put)
     await client.subscribe("secret.x")
@@ -269,7 +269,7 @@ async def permissions() -> None:
 
 
 async def reconnect() -> None:
-    """Live through a restart of the server."""
+    """Keep working across a restart of the server."""
     back = asyncio.Event()
 
     async def reconnected() -> None:
@@ -296,7 +296,7 @@ async def reconnect() -> None:
 
 
 async def refused() -> None:
-    """Tell why we are not let in."""
+    """Print why the server rejects the connection."""
     say("refused", await refusal(connect()))
 
 
@@ -316,7 +316,7 @@ CONNECTED: Final[dict[str, Callable[[Client], Awaitable[None]]]] = {
 
 
 async def main(name: str) -> None:
-    """Play the scenario ``name``."""
+    """Run the scenario ``name``."""
     if name in ALONE:
         await ALONE[name]()
     else:
