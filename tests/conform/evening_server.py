@@ -1,6 +1,6 @@
-"""A NATS server as one is written in an evening: streams, publishing and pulling, with the mistakes that people make.
+"""A naive NATS server with streams, publishing and pull consumers, and with typical beginner's mistakes.
 
-It is what the reports of the oracle are read for.  ``MISTAKES`` says what is wrong with it.
+It is a test subject for checking that conformance reports are readable. ``MISTAKES`` lists its bugs.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ class Stored:
 
 @dataclass
 class Stream:
-    """A stream, and how far each of its consumers is."""
+    """A stream and the delivery position of each of its consumers."""
 
     config: dict[str, Any]
     messages: list[Stored] = field(default_factory=list)
@@ -49,7 +49,7 @@ class Stream:
     delivered: dict[str, int] = field(default_factory=dict)
 
     def store(self, subject: str, data: bytes) -> int:
-        """Append a message, and forget the oldest where there are too many."""
+        """Append a message, and drop the oldest one if the stream is over its limit."""
         self.last += 1
         self.messages.append(Stored(self.last, subject, data))
         most = self.config.get("max_msgs", -1)
@@ -58,7 +58,7 @@ class Stream:
         return self.last
 
     def state(self) -> dict[str, Any]:
-        """Return what STREAM.INFO tells."""
+        """Return the state that STREAM.INFO reports."""
         return {
             "messages": len(self.messages),
             "bytes": sum(len(each.data) for each in self.messages),
@@ -69,7 +69,7 @@ class Stream:
 
 
 def matches(pattern: str, subject: str) -> bool:
-    """Tell whether a subject matches, wildcards included."""
+    """Return whether a subject matches a pattern that may contain wildcards."""
     wanted, given = pattern.split("."), subject.split(".")
     for position, token in enumerate(wanted):
         if token == ">":
@@ -80,7 +80,7 @@ def matches(pattern: str, subject: str) -> bool:
 
 
 class Server(socketserver.ThreadingTCPServer):
-    """The server: all its connections share streams and subscriptions."""
+    """The server, whose connections share all streams and subscriptions."""
 
     daemon_threads = True
     allow_reuse_address = True
@@ -94,11 +94,11 @@ class Server(socketserver.ThreadingTCPServer):
 
     @property
     def url(self) -> str:
-        """Where it listens."""
+        """The URL on which the server listens."""
         return f"nats://127.0.0.1:{self.server_address[1]}"
 
     def deliver(self, subject: str, data: bytes, reply: str = "") -> int:
-        """Send a message to every subscription, and return how many there were."""
+        """Send a message to every matching subscription, and return the number of those subscriptions."""
         count = 0
         for session in self.sessions:
             for sid, pattern in list(session.subscriptions.items()):
@@ -108,7 +108,7 @@ class Server(socketserver.ThreadingTCPServer):
         return count
 
     def publish(self, session: Session, subject: str, reply: str, data: bytes) -> None:
-        """Route a message: to the API, to streams, to subscriptions."""
+        """Route a message to the API, or to matching streams and subscriptions."""
         if subject.startswith("$JS.API."):
             answer = self.api(session, subject.removeprefix("$JS.API.").split("."), data, reply)
             if answer is not None and reply:
@@ -122,7 +122,7 @@ class Server(socketserver.ThreadingTCPServer):
         self.deliver(subject, data, reply)
 
     def api(self, session: Session, words: list[str], data: bytes, reply: str) -> dict[str, Any] | None:
-        """Answer a request; None where there is nothing to say."""
+        """Return the response to an API request, or None if it gets no response."""
         body = json.loads(data) if data.startswith(b"{") else {}
         if words[:3] == ["CONSUMER", "MSG", "NEXT"]:
             self.pull(words[3], words[4], body, reply)
@@ -155,7 +155,7 @@ class Session(socketserver.StreamRequestHandler):
         return self.server
 
     def handle(self) -> None:
-        """Speak the protocol until the client is gone."""
+        """Serve the connection until the client disconnects."""
         self.subscriptions: dict[str, str] = {}
         self.shared.sessions.append(self)
         info = {"server_id": "E", "server_name": "evening", "version": "0.0.1", "max_payload": 1048576}
@@ -171,7 +171,7 @@ class Session(socketserver.StreamRequestHandler):
         self.wfile.write(b"".join(line + b"\r\n" for line in lines))
 
     def operation(self, line: str) -> None:
-        """Do what a line says."""
+        """Handle one protocol line."""
         name, *words = line.split(" ")
         match name.upper():
             case "PING":
@@ -204,7 +204,7 @@ def create(session: Session, words: list[str], body: dict[str, Any]) -> dict[str
 
 
 def described(stream: Stream) -> dict[str, Any]:
-    """Return what is told of a stream."""
+    """Return the stream info for an API response."""
     return {"config": stream.config, "created": "2026-01-01T10:00:00Z", "state": stream.state()}
 
 

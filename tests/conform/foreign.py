@@ -299,5 +299,5 @@ def _forward(client: socket.socket, server: socket.socket, changes: Sequence[Cha
                 if key.data is server:
                     client.sendall(frames.feed(data))
                 else:
-                    with suppress(OSError):  # The server's last words may still be unread.
+                    with suppress(OSError):  # The server's last output may still be unread.
                         server.sendall(_inward(changes, data))

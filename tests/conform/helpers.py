@@ -1,4 +1,4 @@
-"""What several tests of the oracle need."""
+"""Helpers shared by the tests of the conformance suite."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def failure_of(trace: Trace, edit: Callable[[list[Any]], object], case: Case | N
 
 
 def complaints(report: Report) -> list[str]:
-    """Return what each vector says that is not met and not excused, for a readable assertion."""
+    """Describe each vector failure that is not excused, so that a failed assertion is readable."""
     return [
         f"{each.entry.path} {each.failure.location} ({each.failure.step}): wanted {each.failure.expected}, "
         f"got {each.failure.actual}"

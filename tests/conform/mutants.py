@@ -1,7 +1,7 @@
-"""Servers with a known fault: refjs with one rule of its behaviour broken, at its door.
+"""Servers with a known bug: refjs behind a filter that breaks one rule.
 
-A mutant looks at what enters (parsed operations) and at what leaves (frames), and changes one kind of thing.  Which
-vectors must notice is written down beside it: no more and no fewer.
+A mutant inspects the incoming operations and the outgoing frames, and changes one kind of them. Each mutant lists
+exactly the vectors that must detect it.
 """
 
 from __future__ import annotations
@@ -27,19 +27,19 @@ Outward = Callable[[MsgReceived], MsgReceived | None]
 
 
 def same_operation(operation: Operation) -> Operation | None:
-    """Let everything in."""
+    """Pass an incoming operation through unchanged."""
     return operation
 
 
 def same_message(message: MsgReceived) -> MsgReceived | None:
-    """Let everything out."""
+    """Pass an outgoing message through unchanged."""
     return message
 
 
 @final
 @dataclass(frozen=True)
 class Mutant:
-    """A fault: its name, what it does at the door, and the ids of the vectors that must fail because of it."""
+    """A bug, given by its name, its traffic filters and the IDs of the vectors that must fail because of it."""
 
     name: str
     failing: tuple[str, ...]
@@ -53,7 +53,7 @@ class Mutant:
 
 @final
 class Faulty(Steps):
-    """A broker behind a door that breaks a rule."""
+    """A broker whose traffic passes through the filters of a mutant."""
 
     def __init__(self, broker: Broker, fault: Mutant) -> None:
         self._broker = broker
@@ -78,7 +78,7 @@ class Faulty(Steps):
         return Send(effect.conn, b"".join(self._frames(effect.data)))
 
     def _frames(self, data: bytes) -> Iterator[bytes]:
-        """Yield what leaves: messages changed or dropped, everything else byte for byte."""
+        """Yield the outgoing frames. Messages may be changed or dropped, and all other frames are unchanged."""
         rest = data
         while rest:
             line = rest.partition(b"\r\n")[0]
@@ -100,7 +100,7 @@ class Faulty(Steps):
 
 
 def rewritten(needle: bytes, by: bytes) -> Inward:
-    """Return the fault of reading ``needle`` in a published message as ``by``."""
+    """Return an inward filter that replaces ``needle`` with ``by`` in published messages."""
 
     def inward(operation: Operation) -> Operation | None:
         if not isinstance(operation, Publish) or needle not in operation.body:
@@ -113,7 +113,7 @@ def rewritten(needle: bytes, by: bytes) -> Inward:
 
 
 def misspoken(needle: bytes, by: bytes) -> Outward:
-    """Return the fault of saying ``by`` instead of ``needle`` in messages without headers."""
+    """Return an outward filter that replaces ``needle`` with ``by`` in messages without headers."""
 
     def outward(message: MsgReceived) -> MsgReceived | None:
         body = message.body if message.header_size else message.body.replace(needle, by)
@@ -123,13 +123,13 @@ def misspoken(needle: bytes, by: bytes) -> Outward:
 
 
 def no_redelivery(message: MsgReceived) -> MsgReceived | None:
-    """Drop what is delivered again."""
+    """Drop redelivered messages."""
     delivery = _DELIVERY.fullmatch(message.reply)
     return None if delivery is not None and int(delivery[2]) > 1 else message
 
 
 def one_pending_more(message: MsgReceived) -> MsgReceived | None:
-    """Tell one pending message too many in the ack subject."""
+    """Report one pending message too many in the ack subject."""
     delivery = _DELIVERY.fullmatch(message.reply)
     if delivery is None:
         return message
@@ -138,26 +138,26 @@ def one_pending_more(message: MsgReceived) -> MsgReceived | None:
 
 
 def no_queue_groups(operation: Operation) -> Operation | None:
-    """Take every queue subscription for a plain one."""
+    """Treat every queue subscription as a plain subscription."""
     if isinstance(operation, Subscribe):
         return Subscribe(operation.subject, b"", operation.sid)
     return operation
 
 
 def always_echo(operation: Operation) -> Operation | None:
-    """Overlook that a client wants no echo."""
+    """Ignore a client's request to turn echo off."""
     if isinstance(operation, Connect):
         return Connect(operation.options.replace(b'"echo":false', b'"echo":true'))
     return operation
 
 
 def no_status_503(message: MsgReceived) -> MsgReceived | None:
-    """Leave a requester without responders waiting."""
+    """Drop the 503 status, so that a request without responders gets no reply."""
     return None if message.headers.startswith(b"NATS/1.0 503") else message
 
 
 def only_first_token(operation: Operation) -> Operation | None:
-    """Let ``>`` stand for one token."""
+    """Make ``>`` match only one token."""
     if isinstance(operation, Subscribe) and operation.subject.endswith(b".>"):
         return Subscribe(operation.subject[:-1] + b"*", operation.queue, operation.sid)
     return operation

@@ -1,4 +1,4 @@
-"""Traces and cases as vectors: the reference meets them, and the released server does."""
+"""Traces and cases can be converted to vectors that both refjs and nats-server pass."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _STREAM: Final = {"name": "%S", "subjects": ["%.>"], "storage": "memory"}
 
 
 def _cases() -> Iterator[Case]:
-    """Yield what each kind of step and of answer needs."""
+    """Yield cases that cover each kind of step and response."""
     script = TraceBuilder()
     script.ask("STREAM.CREATE.%S", {**_STREAM, "metadata": {"$odd": "{not} <a> name", "%": "100%"}})
     script.publish("%.a", 'quotes " and \n lines, \udcff and {{u}}', headers={"Who": "é"})
@@ -67,7 +67,7 @@ def _cases() -> Iterator[Case]:
 
 
 def _entries(cases: Iterable[Case]) -> list[Entry]:
-    """Return the vectors of ``cases``, held against the schema, without those that no vector can say."""
+    """Convert ``cases`` to vectors that fit the schema, skipping cases that a vector cannot express."""
     entries = []
     for case in cases:
         with suppress(NoVectorError):
@@ -76,23 +76,23 @@ def _entries(cases: Iterable[Case]) -> list[Entry]:
     return entries
 
 
-def test_the_reference_meets_what_it_answered() -> None:
-    """Each trace is a vector that fits the schema, and that refjs meets."""
+def test_refjs_passes_vectors_converted_from_traces() -> None:
+    """Each trace converts to a vector that fits the schema and that refjs passes."""
     report = run("refjs", link_factory("in-process"), _entries(_cases()), salt="trace")
     assert not complaints(report)
 
 
 @pytest.mark.slow
-def test_families_are_vectors() -> None:
-    """Cases of families are vectors, each with an id of its own."""
+def test_generated_cases_convert_to_passing_vectors_with_unique_ids() -> None:
+    """Generated cases convert to vectors that have unique IDs and that refjs passes."""
     entries = _entries(generated.choose((), ())[::17])
     assert len({entry.vector.id for entry in entries}) == len(entries)
     assert not complaints(run("refjs", link_factory("in-process"), entries, salt="families"))
 
 
 @pytest.mark.peer("2.15.3")
-def test_the_released_server_meets_what_the_reference_answered(nats_server_binary: Path) -> None:
-    """A vector that refjs has written holds on nats-server, too."""
+def test_nats_server_passes_vectors_converted_from_traces(nats_server_binary: Path) -> None:
+    """nats-server also passes the vectors whose expected responses came from refjs."""
     entries = _entries([*_cases(), *generated.choose((), ())[:400:7]])
     with RealServer(binary=nats_server_binary) as server:
         report = run("nats-server", link_factory(server.url), entries, salt="trace", jobs=8)

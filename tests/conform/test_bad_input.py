@@ -83,7 +83,7 @@ def _is_plain(text: str) -> bool:
     return "\nforged" not in text and text.replace("\n", "").isprintable()
 
 
-def test_text_from_a_target_or_a_vector_stays_text(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_markup_and_control_characters_are_shown_literally(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Markup and control characters in a version, a response and a title are shown literally by every command."""
     vector = _vector(tmp_path, f"100% {ODD}")
     with _server(ODD, ODD.encode() + b"\xff") as address:
@@ -111,7 +111,7 @@ def test_text_from_a_target_or_a_vector_stays_text(tmp_path: Path, capsys: pytes
     ],
     ids=["digits", "unclosed", "nested", "surrogate"],
 )
-def test_an_absurd_response_is_only_a_failure(tmp_path: Path, version: str, payload: bytes) -> None:
+def test_unparsable_response_fails_vector_and_reports_are_written(tmp_path: Path, version: str, payload: bytes) -> None:
     """Text that Python cannot convert or encode fails the vector, and the reports are still written."""
     with _server(version, payload) as address:
         assert main(["conform", "run", address, *_vector(tmp_path, facet="json"), *_report_flags(tmp_path)]) == 1
@@ -195,7 +195,7 @@ def test_a_short_password_does_not_garble_other_words() -> None:
     assert Secrets(["nats"]).redact('"nats" io.nats.x nats-server') == '"[REDACTED]" io.nats.x nats-server'
 
 
-def test_a_started_server_gets_the_login_of_the_url() -> None:
+def test_server_pool_keeps_credentials_from_url() -> None:
     """With a start command, connections still log in as the URL says."""
     bench = ServerPool("server", f"nats://u:{SECRET}@127.0.0.1:1")
     bench.close()

@@ -1,4 +1,4 @@
-"""The catalogue reads as data, and the matrix of what covers it tells the truth."""
+"""The rule catalogue can be parsed, and the coverage matrix shows correctly what covers each rule."""
 
 from __future__ import annotations
 
@@ -55,8 +55,8 @@ def repository(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def test_a_rule_is_read_in_its_parts() -> None:
-    """A rule has its words, its source, the releases it or its heading names, and what was observed."""
+def test_rule_is_parsed_into_id_text_source_and_releases() -> None:
+    """A parsed rule has its text, its source, the releases that it or its heading names, and the observed release."""
     first, second, third = catalogue.parse(SPEC_TEXT, "streams.md")
     assert (first.id, first.group, first.file) == ("STR-DUP-001", "STR-DUP", "streams.md")
     assert first.text == "A second publish with the same ID is refused."
@@ -65,15 +65,15 @@ def test_a_rule_is_read_in_its_parts() -> None:
     assert (third.releases, third.source) == (("2.14",), "")
 
 
-def test_a_long_rule_goes_on_in_a_list() -> None:
-    """The items below a rule belong to it, as if all stood in one line, and an anchor does not."""
+def test_nested_list_items_are_joined_into_the_rule_text() -> None:
+    """The list items below a rule are joined to its text, and an HTML anchor is left out."""
     long = '- <a id="A-B-001"></a>**AB-001** One.\n  - Two.\n  - Three. [observed 2.15.1] — source: x\n'
     [rule] = catalogue.parse(long, "a.md")
     assert (rule.id, rule.text, rule.source, rule.observed) == ("AB-001", "One. Two. Three.", "x", "2.15.1")
 
 
-def test_an_error_is_read_from_its_row() -> None:
-    """A row of the error table is a rule: code, text and occasion."""
+def test_error_table_row_is_parsed_as_a_rule() -> None:
+    """A row of the error table is a rule that gives the code, the description and the condition."""
     rule = catalogue.load(SPEC)["ERR-10025"]
     assert rule.text.startswith("400/10025 `invalid JSON: {err}`: ")
     assert rule.file == "errors.md"
@@ -81,14 +81,14 @@ def test_an_error_is_read_from_its_row() -> None:
 
 @pytest.mark.parametrize("file", sorted(path.name for path in SPEC.glob("*.md")))
 def test_every_rule_of_the_catalogue_is_read(file: str) -> None:
-    """Each line that looks like a rule is one: an ID that does not fit the pattern would be lost without a word."""
+    """Each line that looks like a rule is parsed. Otherwise, a rule with a malformed ID would be silently lost."""
     text = (SPEC / file).read_text()
     looking_so = re.findall(r"^(?:- (?:<a [^>]*></a>)?\*\*|\| (?:<a [^>]*></a>)?ERR-)", text, re.MULTILINE)
     assert len(catalogue.parse(text, file)) == len(looking_so)
 
 
-def test_the_catalogue_is_found_from_below(tmp_path: Path) -> None:
-    """From any place in the repository the catalogue is found; outside one sentence says that it is not there."""
+def test_catalogue_is_found_from_a_subdirectory(tmp_path: Path) -> None:
+    """The catalogue is found from anywhere in the repository. Outside it, the error says that there is none."""
     assert catalogue.find(Path(__file__)) == SPEC
     with pytest.raises(CatalogueError, match="no docs/spec above"):
         catalogue.find(tmp_path)
@@ -105,8 +105,8 @@ def test_the_catalogue_is_found_in_a_clone_without_symbolic_links(repository: Pa
     assert catalogue.installed(package) == package / "spec"
 
 
-def test_an_id_stands_once(tmp_path: Path) -> None:
-    """A catalogue that gives one ID twice, or holds no rule, is refused in a sentence."""
+def test_empty_catalogue_or_duplicate_rule_id_is_refused(tmp_path: Path) -> None:
+    """A catalogue that has no rules or defines an ID twice is refused with a clear error."""
     with pytest.raises(CatalogueError, match="no rules"):
         catalogue.load(tmp_path)
     for name in ("a.md", "b.md"):
@@ -115,8 +115,8 @@ def test_an_id_stands_once(tmp_path: Path) -> None:
         catalogue.load(tmp_path)
 
 
-def test_a_property_is_read_from_its_row(repository: Path) -> None:
-    """A property has its ID, when it is judged, its words and the requirements that stand on it, and stands once."""
+def test_property_row_is_parsed_and_duplicate_id_is_refused(repository: Path) -> None:
+    """A property has a unique ID, the time at which it is checked, its text and the related requirements."""
     known = catalogue.load_properties(repository / "docs/spec")
     assert list(known) == ["P6", "P7"]
     assert (known["P7"].checked_by, known["P7"].text) == ("end", "One wins.")
@@ -126,23 +126,23 @@ def test_a_property_is_read_from_its_row(repository: Path) -> None:
         catalogue.load_properties(repository / "docs/spec")
 
 
-def test_a_property_names_rules_that_exist(repository: Path) -> None:
-    """A property that stands on a rule which the catalogue does not have is refused."""
+def test_property_citing_unknown_rule_is_refused(repository: Path) -> None:
+    """A property that cites a rule that is not in the catalogue is refused."""
     (repository / "docs/spec/properties.md").write_text(PROPERTIES_TEXT.replace("STR-FST-001", "STR-FST-002"))
     with pytest.raises(CatalogueError, match="P7 names STR-FST-002"):
         matrix.read(repository)
 
 
 @pytest.mark.long
-def test_everything_cited_here_exists() -> None:
+def test_every_rule_cited_in_the_repository_exists() -> None:
     """No test, vector or property of this repository cites a requirement that the catalogue does not have."""
     known = matrix.read(ROOT)
     built = matrix.build(known, matrix.citations(ROOT))
     assert [row.rule.id for row in built.rows] == list(known.rules)
 
 
-def test_the_matrix_finds_test_vector_and_property(repository: Path) -> None:
-    """A rule is covered by what cites it, under the citing thing's name, and by nothing else."""
+def test_matrix_lists_tests_vectors_and_properties_citing_a_rule(repository: Path) -> None:
+    """A rule is covered only by the tests, vectors and properties that cite it, and the matrix names them."""
     built = matrix.build(matrix.read(repository), matrix.citations(repository))
     first, second, third = built.rows
     assert first.names == {"test": ["test_a.py::test_x"], "vector": ["STR-DUP-001/1"], "property": ["P6"]}
@@ -151,7 +151,7 @@ def test_the_matrix_finds_test_vector_and_property(repository: Path) -> None:
     assert (first.profile, second.profile) == ("2.11", "2.11, 2.12")
 
 
-def test_marks_are_found_wherever_pytest_takes_them() -> None:
+def test_req_marks_are_found_on_modules_classes_functions_and_params() -> None:
     """A mark counts on a module, a class, a function, an asynchronous one, and on one case of a parametrised test."""
     text = """
 pytestmark = pytest.mark.req("A-001")
@@ -174,7 +174,7 @@ def test_d(x): ...
 
 
 @pytest.mark.parametrize("mark", ["pytest.mark.req(ID)", "pytest.mark.req()", "pytest.mark.req(*IDS)"])
-def test_an_id_that_cannot_be_read_is_refused(mark: str) -> None:
+def test_req_mark_without_literal_ids_is_refused(mark: str) -> None:
     """IDs are literals: anything else could hide a rule that does not exist."""
     with pytest.raises(MatrixError, match="literal strings"):
         list(matrix.of_tests(f"@{mark}\ndef test_x(): ...", "tests/test_a.py"))
@@ -187,23 +187,25 @@ def test_an_id_that_cannot_be_read_is_refused(mark: str) -> None:
         ("refjs/conform/vectors/b.json", '{"id": "b", "requirements": ["STR-DUP-999"]}'),
     ],
 )
-def test_an_unknown_id_fails(repository: Path, capsys: pytest.CaptureFixture[str], file: str, text: str) -> None:
-    """One sentence names the place of an ID that does not exist, whoever cites it, and the exit code is not 0."""
+def test_citing_an_unknown_rule_id_fails_the_matrix(
+    repository: Path, capsys: pytest.CaptureFixture[str], file: str, text: str
+) -> None:
+    """If a test or a vector cites an unknown ID, the error gives its location and the exit code is 1."""
     assert matrix.main([], repository) == 0
     (repository / file).write_text(text)
     assert matrix.main([], repository) == 1
     assert re.fullmatch(rf"{file}(:\d+)?: STR-DUP-999 is not a requirement of docs/spec\n", capsys.readouterr().err)
 
 
-def test_an_unknown_property_fails(repository: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """A module that claims to check a property which is not listed is named."""
+def test_citing_an_unknown_property_fails_the_matrix(repository: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """The error names the module that claims to check an unlisted property."""
     (repository / "sim/b.py").write_text('PROPERTY_IDS = {"P6": a, "P99": b}')
     assert matrix.main([], repository) == 1
     assert capsys.readouterr().err == "sim/b.py:1: P99 is not a property of docs/spec\n"
 
 
-def test_drift_fails(repository: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """``--check`` accepts the summary that was just written and refuses one that is no longer true."""
+def test_matrix_check_fails_on_outdated_summary(repository: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """``--check`` accepts a summary that was just written and refuses an outdated one."""
     (repository / "docs/spec/streams.md").write_text(SPEC_TEXT.partition("- **STR-DUP-002")[0])
     (repository / "docs/spec/properties.md").write_text(PROPERTIES_TEXT.partition("| P7")[0])
     assert matrix.main(["--check"], repository) == 1
@@ -215,8 +217,8 @@ def test_drift_fails(repository: Path, capsys: pytest.CaptureFixture[str]) -> No
     assert capsys.readouterr().err == "docs/spec/README.md is not current: run `make matrix` and commit it\n"
 
 
-def test_an_uncovered_rule_fails(repository: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """``--check`` names each rule that nothing cites, and leaves the table of what is covered to look at."""
+def test_matrix_check_fails_on_uncovered_rule(repository: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """``--check`` names each rule that nothing cites, and the coverage table is available for inspection."""
     assert matrix.main([], repository) == 0
     capsys.readouterr()
     assert matrix.main(["--check"], repository) == 1
@@ -227,7 +229,7 @@ def test_an_uncovered_rule_fails(repository: Path, capsys: pytest.CaptureFixture
     assert (repository / "build/matrix.md").is_file()
 
 
-def test_the_matrix_shows_what_is_uncovered(repository: Path) -> None:
+def test_matrix_lists_covered_and_uncovered_rules(repository: Path) -> None:
     """The written matrix counts by file, shows what covers a rule, and lists the rules that nothing covers."""
     matrix.main([], repository)
     text = (repository / "build/matrix.md").read_text()

@@ -56,8 +56,8 @@ def first_difference(target: Cores, *steps: Action) -> Difference | None:
 
 @pytest.mark.req("CLU-PLC-001", "CLU-CHG-001", "CLU-CHG-005", "CLU-CHG-007", "CLU-CHG-009", "CLU-MET-007")
 @pytest.mark.parametrize("number", range(6))
-def test_two_clusters_of_cores_agree_although_they_elect_other_leaders(number: int) -> None:
-    """The trace survives its conversion to JSON."""
+def test_simulated_clusters_agree_despite_different_leaders(number: int) -> None:
+    """Two simulated clusters agree under random operator actions, and the trace survives conversion to JSON."""
     generator = ActionGenerator(1, number)
     comparison = Comparison(Cores(generator.layout, DEFAULT, seed=7), DEFAULT)
     assert comparison.begin() == []
@@ -66,8 +66,8 @@ def test_two_clusters_of_cores_agree_although_they_elect_other_leaders(number: i
     assert actions.from_json(actions.as_json(comparison.trace)) == comparison.trace
 
 
-def test_the_generator_draws_every_verb_and_every_way() -> None:
-    """Drawing does not change the cluster, so two states, with and without a server down, serve all traces."""
+def test_generator_draws_every_action_and_connection_type() -> None:
+    """Drawing does not change the cluster, so two states are enough: all servers up, and one server down."""
     layout = Layout(servers={f"n{number}": () for number in range(1, 6)})
     comparison = Comparison(Cores(layout, DEFAULT), DEFAULT)
     comparison.begin()
@@ -83,8 +83,8 @@ def test_the_generator_draws_every_verb_and_every_way() -> None:
     assert {each.via for each in drawn} == set(Via)
 
 
-def test_every_endpoint_of_the_api_has_a_faulty_request() -> None:
-    """The table also has the requests of the system account."""
+def test_faulty_request_table_covers_every_api_endpoint() -> None:
+    """The table of faulty requests covers every endpoint, including those of the system account."""
     served = {".".join(each.words) for each in (*api_service._FOR_META, *api_service._FOR_STREAM)}
     assert served <= {each.partition(".{")[0] for each in REQUESTS}
 
@@ -144,8 +144,8 @@ def test_an_impossible_action_is_skipped() -> None:
     assert first_difference(Cores(THREE, DEFAULT), Action(do=Verb.START, server=ABSENTEE), REMOVE_LEADER) is None
 
 
-def test_an_invalid_trace_gets_one_sentence() -> None:
-    """A reproduction program can be edited."""
+def test_invalid_cluster_trace_gets_a_clear_error() -> None:
+    """Users may edit a reproduction program, so an invalid trace must get a clear error."""
     with pytest.raises(TraceError, match="not valid: Invalid enum value 'explode'"):
         actions.from_json({"layout": {"servers": {}}, "actions": [{"do": "explode"}]})
 
@@ -171,7 +171,7 @@ def test_a_known_bug_of_nats_server_is_recognised_and_has_a_reproduction(monkeyp
 
 
 @pytest.mark.long
-def test_refjs_processes_behave_like_the_cores() -> None:
+def test_refjs_processes_behave_like_the_simulated_cluster() -> None:
     """The processes add real routes, INFO messages, signals and monitoring pages."""
     steps = [create(num_replicas=3), PUBLISH, Action(do=Verb.LAME_DUCK, server=LEADER + "S"), PUBLISH]
     known: list[Deviation] = []
@@ -183,8 +183,8 @@ def test_refjs_processes_behave_like_the_cores() -> None:
 
 @pytest.mark.peer
 @pytest.mark.slow
-def test_a_hunt_of_the_clustering_level_operates_clusters(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """The search ends with its budget, and has no internal error."""
+def test_clustering_hunt_runs_without_internal_errors(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """The hunt runs traces on clusters, stops when its budget is used up, and has no internal error."""
     start, report = f"{shlex.quote(str(find_nats_server()))} -c {{config}}", tmp_path / "report.json"
     main(
         [

@@ -30,20 +30,20 @@ FAILING: Final[dict[str, Any]] = {
 
 @pytest.fixture(name="failing")
 def failing_vector(tmp_path: Path) -> Path:
-    """A vector that no server meets."""
+    """A vector that every server fails."""
     path = tmp_path / "failing.json"
     path.write_text(json.dumps(FAILING))
     return path
 
 
-def test_vectors_that_are_met_end_with_zero(capsys: pytest.CaptureFixture[str]) -> None:
-    """A run whose vectors are all met prints the table and ends with 0."""
+def test_run_with_only_passing_vectors_exits_zero(capsys: pytest.CaptureFixture[str]) -> None:
+    """A run in which all vectors pass prints the scorecard and exits with 0."""
     assert main(["conform", "run", "in-process", "--vector", GOOD]) == MET
     assert "Passed 1 of 1 levels and 1 of 1 applicable vectors" in capsys.readouterr().out
 
 
 def test_a_failure_is_shown_with_rule_step_and_difference(failing: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """A vector that is not met is shown with the words of its rule, the step, what was expected and what came."""
+    """A failed vector is shown with the text of its rule, the step, and the expected and actual responses."""
     assert main(["conform", "run", "in-process", "--file", str(failing)]) == NOT_MET
     shown = capsys.readouterr().out
     assert "PRO-OPS-008: The server answers PING with PONG at any time" in shown
@@ -52,8 +52,8 @@ def test_a_failure_is_shown_with_rule_step_and_difference(failing: Path, capsys:
     assert '"PONG\\r\\n"' in shown
 
 
-def test_a_terminal_without_the_letters(tmp_path: Path) -> None:
-    """What a terminal's encoding cannot show is shown as escapes."""
+def test_non_ascii_output_is_escaped_on_an_ascii_terminal(tmp_path: Path) -> None:
+    """Characters that the terminal's encoding cannot represent are shown as escapes."""
     path = tmp_path / "failing.json"
     path.write_text(json.dumps({**FAILING, "title": "PING s'arr\u00eate ici"}))
     ran = subprocess.run(
@@ -69,7 +69,7 @@ def test_a_terminal_without_the_letters(tmp_path: Path) -> None:
 
 
 def test_verdicts_are_written_as_json_and_junit(failing: Path, tmp_path: Path) -> None:
-    """JSON and JUnit carry the verdict, the difference and the conversation."""
+    """The JSON report has the verdict, the difference and the transcript, and the JUnit report has the failure."""
     reported, suites = tmp_path / "v.json", tmp_path / "v.xml"
     arguments = ["--file", str(failing), "--json", str(reported), "--junit", str(suites)]
     assert main(["conform", "run", "in-process", *arguments]) == NOT_MET
@@ -82,8 +82,8 @@ def test_verdicts_are_written_as_json_and_junit(failing: Path, tmp_path: Path) -
     assert case.find("failure") is not None
 
 
-def test_a_baseline_excuses_what_it_names(failing: Path, tmp_path: Path) -> None:
-    """A failure that the baseline names fails no run."""
+def test_failure_listed_in_baseline_exits_zero(failing: Path, tmp_path: Path) -> None:
+    """A failure that is listed in the baseline does not fail the run."""
     baseline = tmp_path / "baseline.json"
     baseline.write_text('{"PRO-OPS-008/9": "nobody says PUNG"}')
     assert main(["conform", "run", "in-process", "--file", str(failing), "--baseline", str(baseline)]) == MET
@@ -107,8 +107,8 @@ def test_a_written_baseline_excuses_the_same_run(tmp_path: Path) -> None:
     assert main([*words, "--baseline", str(baseline)]) == NOT_MET
 
 
-def test_what_is_no_must_fails_no_run(tmp_path: Path) -> None:
-    """A SHOULD that is not met deviates and fails no run."""
+def test_failed_should_vector_exits_zero(tmp_path: Path) -> None:
+    """A failed vector with the level SHOULD is only a deviation, and does not fail the run."""
     path = tmp_path / "should.json"
     path.write_text(json.dumps({**FAILING, "level": "SHOULD"}))
     assert main(["conform", "run", "in-process", "--file", str(path)]) == MET
@@ -130,14 +130,14 @@ def test_what_is_no_must_fails_no_run(tmp_path: Path) -> None:
     ids=" ".join,
 )
 @pytest.mark.long
-def test_wrong_usage_ends_with_two(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> None:
-    """Wrong usage gets a sentence and ends with 2."""
+def test_usage_error_exits_two(arguments: list[str], capsys: pytest.CaptureFixture[str]) -> None:
+    """Wrong usage prints an error and exits with 2."""
     assert main(["conform", *arguments]) == WRONG_USAGE
     assert capsys.readouterr().err.strip()
 
 
-def test_an_unknown_option_is_told_with_its_command(capsys: pytest.CaptureFixture[str]) -> None:
-    """An option that a command does not have is named beside that command, not beside ``refjs`` alone."""
+def test_unknown_option_error_names_the_subcommand(capsys: pytest.CaptureFixture[str]) -> None:
+    """The error for an unknown option names the subcommand, and not just ``refjs``."""
     assert main(["conform", "run", "in-process", "--verctor", "x"]) == WRONG_USAGE
     reported = (
         "refjs conform run: unrecognized arguments: --verctor x; run refjs conform run --help to list the options\n"
@@ -146,8 +146,8 @@ def test_an_unknown_option_is_told_with_its_command(capsys: pytest.CaptureFixtur
 
 
 @pytest.mark.long
-def test_a_release_may_be_chosen_in_process(capsys: pytest.CaptureFixture[str]) -> None:
-    """Refjs is judged as an older release where one is named, and an unknown one is refused."""
+def test_in_process_target_accepts_only_known_releases(capsys: pytest.CaptureFixture[str]) -> None:
+    """The in-process target behaves like the older release that is named. An unknown release is refused."""
     assert main(["conform", "run", "in-process:2.10.25", "--vector", "streams/publish_ack*"]) == MET
     assert "version 2.10.25" in capsys.readouterr().out
     assert main(["conform", "run", "in-process:1.0.0"]) == UNREACHABLE
@@ -155,15 +155,15 @@ def test_a_release_may_be_chosen_in_process(capsys: pytest.CaptureFixture[str]) 
 
 
 @pytest.mark.parametrize("url", ["http://127.0.0.1:1", "nats://", "nats://127.0.0.1:x"])
-def test_what_is_no_address_ends_with_three(url: str, capsys: pytest.CaptureFixture[str]) -> None:
-    """A URL that is no address of a NATS server gets a sentence and ends with 3."""
+def test_invalid_server_url_exits_three(url: str, capsys: pytest.CaptureFixture[str]) -> None:
+    """A URL that is not a valid NATS address prints an error and exits with 3."""
     assert main(["conform", "run", url]) == UNREACHABLE
     assert "address" in capsys.readouterr().err
 
 
 @pytest.mark.long
-def test_a_server_that_asks_for_a_user(capsys: pytest.CaptureFixture[str]) -> None:
-    """The user that the URL names logs in, and is not shown; without one the server is not judged."""
+def test_credentials_in_url_are_used_but_not_printed(capsys: pytest.CaptureFixture[str]) -> None:
+    """The credentials in the URL are used but not shown. Without them, a server that requires a login is not tested."""
     with RefjsServer("--user", "shop", "--pass", "counter") as server:
         chosen = ["--requirement", "STR-DUP-001"]
         assert main(["conform", "run", f"nats://shop:counter@127.0.0.1:{server.port}", *chosen]) == MET
@@ -172,10 +172,10 @@ def test_a_server_that_asks_for_a_user(capsys: pytest.CaptureFixture[str]) -> No
         assert "requires a login" in capsys.readouterr().err
 
 
-def test_nobody_there_ends_with_three(capsys: pytest.CaptureFixture[str]) -> None:
-    """A port on which nobody listens gets a sentence and ends with 3."""
+def test_unreachable_server_exits_three(capsys: pytest.CaptureFixture[str]) -> None:
+    """If nothing listens on the port, the command prints an error and exits with 3."""
     with socket.socket() as taken:
-        taken.bind(("127.0.0.1", 0))  # bound and not listening: nobody can be there
+        taken.bind(("127.0.0.1", 0))  # The port is bound but not listening, so connections are refused.
         port = taken.getsockname()[1]
         assert main(["conform", "run", f"nats://127.0.0.1:{port}"]) == UNREACHABLE
     assert CANNOT_CONNECT in capsys.readouterr().err
@@ -202,8 +202,8 @@ def test_progress_counts_each_vector(words: list[str], monkeypatch: pytest.Monke
     assert len(steps) == words.count("in-process")
 
 
-def test_a_list_runs_nothing(capsys: pytest.CaptureFixture[str]) -> None:
-    """A list names the chosen vectors and needs no server."""
+def test_list_option_prints_vectors_without_a_server(capsys: pytest.CaptureFixture[str]) -> None:
+    """``--list`` prints the selected vectors and needs no server."""
     assert main(["conform", "run", "--list", "--requirement", "STR-DUP-003"]) == MET
     assert capsys.readouterr().out.splitlines()[0].startswith("STR-DUP-003/1")
 
@@ -216,8 +216,10 @@ def test_targets_are_compared_side_by_side(capsys: pytest.CaptureFixture[str]) -
     assert shown.count("1 of 1") == 4
 
 
-def test_files_that_fit_are_counted(failing: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Validation counts the files that fit and names the others."""
+def test_validate_counts_valid_files_and_names_invalid_ones(
+    failing: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """``validate`` counts the files that fit the schema and names the others."""
     bad = tmp_path / "bad.json"
     bad.write_text("{}")
     assert main(["conform", "validate", str(failing)]) == MET

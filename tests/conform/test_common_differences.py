@@ -25,7 +25,7 @@ def _consumer_info(floor: int, pending: int) -> Observations:
     ("passed", "pending", "place"),
     [((), 9, "ack_floor.stream_seq"), (("ack_floor",), 9, "num_pending"), (("ack_floor",), 1, "ack_floor.stream_seq")],
 )
-def test_a_passed_field_is_reported_only_if_nothing_else_differs(
+def test_ignored_field_is_reported_only_if_nothing_else_differs(
     passed: tuple[str, ...], pending: int, place: str
 ) -> None:
     """The ack floor differs in all three cases."""
@@ -37,9 +37,7 @@ def test_a_passed_field_is_reported_only_if_nothing_else_differs(
 @pytest.mark.parametrize(
     ("place", "passed"), [("ack_floor.stream_seq", {"ack_floor"}), ("delivered.stream_seq", set())]
 )
-def test_a_search_looks_past_a_common_difference_unless_later_replies_depend_on_it(
-    place: str, passed: set[str]
-) -> None:
+def test_common_difference_is_ignored_unless_later_replies_depend_on_it(place: str, passed: set[str]) -> None:
     """One repetition does not make a difference common."""
     builder, causes = TraceBuilder(), Causes()
     lane = builder.ask("CONSUMER.INFO.%S.C")
@@ -53,9 +51,7 @@ def test_a_search_looks_past_a_common_difference_unless_later_replies_depend_on_
 
 
 @pytest.mark.parametrize(("hour", "strict", "differs"), [(1, False, False), (2, False, True), (1, True, True)])
-def test_a_start_time_with_an_offset_differs_only_as_another_instant_or_if_strict(
-    hour: int, *, strict: bool, differs: bool
-) -> None:
+def test_start_time_offset_matters_only_in_strict_mode(hour: int, *, strict: bool, differs: bool) -> None:
     """Clients parse the time, so its offset does not matter to them."""
 
     def reply(time: str) -> Observations:
@@ -66,7 +62,7 @@ def test_a_start_time_with_an_offset_differs_only_as_another_instant_or_if_stric
     assert (compare(ours, theirs, ANY_TIME, strict=strict) is not None) == differs
 
 
-def test_a_missing_advisory_is_not_reported_as_a_wrong_time_of_the_next_one() -> None:
+def test_missing_advisory_is_not_reported_as_a_timing_difference() -> None:
     """The messages of an unordered subscription are sorted, so a missing one would shift the others."""
     terminated: Json = {"at": "@900", "subject": "MSG_TERMINATED"}
     paused: Json = {"at": "@100", "subject": "PAUSE"}
@@ -74,7 +70,7 @@ def test_a_missing_advisory_is_not_reported_as_a_wrong_time_of_the_next_one() ->
     assert mismatch == Mismatch("any advisories", "[1]", [terminated], [])
 
 
-def test_a_wrong_reply_comes_before_the_republished_message_that_it_causes() -> None:
+def test_wrong_reply_is_reported_before_wrong_republished_message() -> None:
     """The republished messages are sorted by their text, so the first one that differs may be much older."""
     early: Json = {"at": "@10", "subject": "r.a", "text": "b"}
     ours = {"any republished": [early], "ask": [{"at": "@500", "json": {"seq": 1, "duplicate": True}}]}

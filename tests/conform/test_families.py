@@ -1,4 +1,4 @@
-"""Generated cases: told by stable names, about rules that exist, and playable by the reference."""
+"""Generated cases have stable names, cite existing rules and can be run on refjs."""
 
 from __future__ import annotations
 
@@ -17,38 +17,38 @@ from refjs.conform.traces.trace import Request
 from refjs.types.profile import profile
 
 SAMPLE = 293
-"""One case in so many is played: each family has several."""
+"""One case in this many is run, which gives several cases from each family."""
 
 
 @pytest.mark.long
-def test_cases_are_the_same_each_time_and_have_names_of_their_own() -> None:
-    """A case is found again by its name, also in another run."""
+def test_cases_are_deterministic_and_uniquely_named() -> None:
+    """A name identifies the same case in every run."""
     found = list(cases())
     assert found == list(cases())
     assert [name for name, count in Counter(case.name for case in found).items() if count > 1] == []
 
 
-def test_cases_stand_for_rules_of_the_catalogue() -> None:
-    """Each case names at least one rule, and only rules that there are."""
+def test_every_case_cites_existing_rules() -> None:
+    """Each case cites at least one rule, and every cited rule is in the catalogue."""
     rules = catalogue.load(catalogue.find(Path(__file__)))
     assert [case.name for case in cases() if not case.rules or not rules.keys() >= set(case.rules)] == []
 
 
 def test_titles_are_sentences() -> None:
-    """What a report says first is one sentence."""
+    """Reports start with the title of a case, so each title is a sentence."""
     assert [case.title for case in cases() if not case.title[0].isupper() or not case.title.endswith(".")] == []
 
 
 @pytest.mark.long
-def test_a_release_gets_what_it_can_answer() -> None:
-    """An old release is spared what came later, and the newest gets everything."""
+def test_old_release_gets_no_cases_for_newer_features() -> None:
+    """An old release gets no cases for features that were added later, and the newest release gets all cases."""
     old, new = profile("2.10.25"), profile("2.15.3")
     assert all(needed_level(case.trace) == 0 for case in cases(old))
     assert 0 < len(list(cases(old))) < len(list(cases(new)))
 
 
-def test_streams_take_nothing_that_others_publish() -> None:
-    """Cases run beside each other, and on servers that others use: only what no stream may have lies outside."""
+def test_stream_subjects_stay_within_the_case_prefix() -> None:
+    """Cases run concurrently and on shared servers, so only invalid stream subjects may lack the case's prefix."""
     creates = (
         step.json["subjects"]
         for case in cases()
@@ -60,16 +60,16 @@ def test_streams_take_nothing_that_others_publish() -> None:
 
 
 @pytest.mark.long
-def test_the_reference_plays_cases() -> None:
-    """What is sent is answered, and leaves streams whose books balance."""
+def test_sampled_cases_round_trip_and_run_on_refjs() -> None:
+    """Each sampled case survives encoding, gets responses from refjs and leaves the streams' counters consistent."""
     for case in list(cases())[::SAMPLE]:
         written = trace.encode(case.trace)
         assert trace.encode(trace.decode(written)) == written
         assert any(play_here(case.trace).values()), case.name
 
 
-def test_every_three_changes_follow_each_other() -> None:
-    """The histories of streams leave no row of three out."""
+def test_every_sequence_of_three_changes_is_generated() -> None:
+    """The generated stream histories contain every possible sequence of three changes."""
     rows = list(every_row(4, 3))
     around = [*rows, *rows[:2]]
     assert len({tuple(around[position : position + 3]) for position in range(len(rows))}) == len(rows) == 4**3

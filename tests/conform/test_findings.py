@@ -86,7 +86,7 @@ def test_a_baseline_does_not_hide_the_same_failure_in_another_vector(tmp_path: P
     assert _new({deviations_of(one, {})[0].id: "known"}, several) == []
 
 
-def test_a_vector_that_was_excused_for_its_wording_still_fails_for_more() -> None:
+def test_vector_excused_for_cosmetics_still_fails_for_a_real_bug() -> None:
     """Release 0.2.0 stopped at ``server_id``, so its entry says nothing about ``max_payload``."""
     accepted = {"PRO-INF-001/1": "no Go"}
     assert _new(accepted, disguised(["PRO-INF-001/1"], HARMLESS["another INFO"])) == []
@@ -95,8 +95,8 @@ def test_a_vector_that_was_excused_for_its_wording_still_fails_for_more() -> Non
     assert _new(accepted, disguised(["PRO-INF-001/1"], HARMFUL["no max_payload"])) == []
 
 
-def test_an_old_entry_excuses_a_trace_only_under_its_own_rule() -> None:
-    """The same symptom after a restart is another bug than the one in a purge."""
+def test_old_baseline_entry_excuses_a_trace_only_under_its_own_rule() -> None:
+    """The same symptom is a different bug after a restart than after a purge."""
     purge, restart = failure_of(_purged(keep=1), _state(messages=3)), failure_of(_restarted(), _state(messages=0))
     accepted = {"STR-PRG-006:STREAM.INFO:value:state.messages": "known"}
     assert [each.excused for each in baseline.findings_under(accepted, [purge], None)] == ["known"]
@@ -120,7 +120,7 @@ def test_another_trace_of_a_known_cause_is_excused_unless_it_is_worse() -> None:
 # ------------------------------------------------------------------------------------------------ IDs and groups
 
 
-def test_ids_do_not_change() -> None:
+def test_finding_ids_are_stable() -> None:
     """Users keep these IDs in their baselines. They do not depend on values, titles or the ranking of rules."""
     ids = [each.id for each in deviations_of(disguised(["PRO-OPS-009/1", "PRO-OPS-011/1"], _LOWER_CASE, _NO_OK), {})]
     trace = _purged(keep=1)
@@ -129,7 +129,7 @@ def test_ids_do_not_change() -> None:
     assert failure_of(_purged(keep=2), _state(messages=9), Case("a", "b", ("STR-PRG-001",), trace)).id == ids[-1]
 
 
-def test_messages_lost_in_a_restart_are_not_filed_under_a_purge() -> None:
+def test_restart_loss_and_purge_loss_are_separate_findings() -> None:
     """The same wrong field is no evidence of a common cause, but a test that contains a simpler one is."""
     longer = Scenario(max_msgs=9)
     longer.publish(3)
@@ -144,7 +144,7 @@ def test_messages_lost_in_a_restart_are_not_filed_under_a_purge() -> None:
     assert len({each.id for each in findings}) == 2
 
 
-def test_a_refused_configuration_is_not_filed_under_a_wrong_state() -> None:
+def test_refused_config_and_wrong_state_are_separate_findings() -> None:
     """The server accepted the same settings in the minimal trace, so its bug does not explain the refusal."""
     script = Scenario(max_msgs=9)
     refused = script.trace()
@@ -219,13 +219,13 @@ def test_a_widespread_failure_does_not_absorb_a_rare_one() -> None:
     assert sorted(each.place for each in deviations_of(report, {})) == ["[0].json.purged", "[0].json.state.bytes"]
 
 
-def test_another_server_id_cites_the_rule_of_its_vector() -> None:
-    """Text similarity used to outrank the vector's own rules."""
+def test_wrong_server_id_finding_cites_the_rule_of_its_vector() -> None:
+    """A vector's own rules rank above rules whose text is only similar."""
     report = disguised(["PRO-INF-*"], Change(in_info(lambda info: {**info, "server_id": ""})))
     assert [each.rules[0] for each in deviations_of(report, {})] == ["PRO-INF-002"]
 
 
-def test_an_extra_field_does_not_make_the_right_values_wrong() -> None:
+def test_extra_response_field_is_the_only_difference_reported() -> None:
     """A counter in a repeated step is compared with its value at that step, not with its last value."""
     change = Change(in_responses(lambda value: {**value, "duplicate": True} if value.get("seq") == 1 else None))
     assert {each.place for each in of_vectors(disguised(["STR-LIM-00[12]/*"], change), {})} == {"[0].json"}
@@ -235,14 +235,14 @@ def test_an_extra_field_does_not_make_the_right_values_wrong() -> None:
 
 
 def test_reworded_errors_are_one_finding() -> None:
-    """They have one cause, whatever their codes are."""
+    """Reworded errors have one cause, whatever their codes are."""
     [finding] = deviations_of(disguised(["ERR-100[0-5]*"], HARMLESS["wording"]), {})
     assert finding.severity is Severity.IMITATION
     assert finding.explains > 5
 
 
-def test_a_random_trace_cites_a_rule_only_as_a_guess() -> None:
-    """So does a generated case that has been shrunk to something that its own rule is not about."""
+def test_rule_cited_for_a_random_trace_is_marked_as_a_guess() -> None:
+    """The rule is also a guess if a generated case has shrunk to a trace that is unrelated to its own rule."""
     trace = _purged(keep=1)
     for rules in ((), ("CON-PAU-001",)):
         failure = failure_of(trace, _state(messages=3), Case("", "", rules, trace))
@@ -326,7 +326,7 @@ _GONE = {"error": {"code": 404, "err_code": 10059, "description": "stream not fo
         (_stored(), list.clear, Severity.CLIENTS, None),
     ],
 )
-def test_a_failure_is_rated_and_described(
+def test_failure_gets_a_severity_and_a_plain_description(
     trace: Trace, edit: Callable[[list[Any]], object], severity: Severity, words: str | None
 ) -> None:
     """The sentence says what happened and what should have happened, without internal names or encodings."""
@@ -335,7 +335,7 @@ def test_a_failure_is_rated_and_described(
     assert sentence(failure) == words or (words is None and "got no response" in sentence(failure))
 
 
-def test_a_missing_second_info_does_not_break_clients() -> None:
+def test_missing_second_info_is_not_rated_as_breaking_clients() -> None:
     """No client waits for it. The sentence describes the expected line in words, not as a JSON pattern."""
     [finding] = deviations_of(disguised(["PRO-INF-006/1"], Change(replacing(rb"\AINFO .*connect_info.*\n", b""))), {})
     assert finding.severity is Severity.APPLICATION
@@ -344,7 +344,7 @@ def test_a_missing_second_info_does_not_break_clients() -> None:
 
 
 def test_a_crash_comes_first_in_its_level() -> None:
-    """It is followed by lost data, and then by smaller differences."""
+    """A crash is listed first, followed by lost data and then by smaller differences."""
     found = [failure_of(_purged(keep=1), _state(messages=3)), failure_of(_restarted(), _state(messages=0))]
     crash = of_crash(_purged(seq=1), "", "The process exited with code 2.")
     assert [each.id for each in findings_of([*found, crash])] == [crash.id, found[1].id, found[0].id]

@@ -64,7 +64,7 @@ def _drawn(step: Step) -> set[str]:
 
 
 @pytest.mark.long
-def test_every_endpoint_field_and_header_of_the_server_is_drawn(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_generator_covers_every_endpoint_field_and_header(monkeypatch: pytest.MonkeyPatch) -> None:
     """The server's decoder reports the fields. Rare choices are made more often, so that fewer traces are needed."""
     missing, read_into, happens = _accepted(), Struct.read_into, Draft.happens
     assert {"STREAM.PURGE", "server.StreamConfig max_age", "Nats-Expected-Stream", "Nats-Batch-Id"} <= missing
@@ -83,8 +83,8 @@ def test_every_endpoint_field_and_header_of_the_server_is_drawn(monkeypatch: pyt
     assert missing == set()
 
 
-def test_a_saved_trace_gets_the_replies_from_which_it_was_drawn() -> None:
-    """A hunt expects those replies without playing the trace again. The same numbers also give the same trace."""
+def test_saved_trace_replays_with_the_same_replies() -> None:
+    """A hunt reuses the replies from generation without replaying the trace. The same seeds give the same trace."""
     for number in range(25):
         drawn = generate(2, number)
         saved = trace.decode(trace.encode(drawn.trace))
@@ -104,7 +104,7 @@ def test_most_requests_are_valid() -> None:
 
 
 def test_a_trace_without_jetstream_uses_only_the_core_protocol() -> None:
-    """A server that has nothing else can play it."""
+    """A server that has only core NATS can run such a trace."""
     steps = [step for n in range(20) for step in random_trace(5, n, {**ANY_SERVER, Option.JETSTREAM: False}).steps]
     assert {endpoint_of(step.subject) for step in steps if isinstance(step, Request)} == {"publish"}
     assert {"connect", "subscribe", "unsubscribe", "send"} <= set(map(name_of, steps))

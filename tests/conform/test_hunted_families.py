@@ -24,7 +24,7 @@ SAMPLE: Final = int(os.environ.get("REFJS_CASES", "41"))
 """One case in this many is played on nats-server."""
 
 
-def test_cases_are_fixed_and_well_formed() -> None:
+def test_cases_are_deterministic_and_well_formed() -> None:
     """The cases are the same each time, have unique names, cite existing rules and can run beside each other."""
     found, rules = list(hunted.cases()), catalogue.load(catalogue.find(Path(__file__)))
     assert found == list(hunted.cases())
@@ -33,7 +33,7 @@ def test_cases_are_fixed_and_well_formed() -> None:
 
 
 @pytest.mark.long
-def test_a_hunt_plays_the_cases() -> None:
+def test_hunt_includes_cases_with_several_restarts() -> None:
     """A hunt's search with restarts includes the cases with several restarts."""
     assert "lifetimes/removals/0" in {case.name for case in generated(Need.RESTARTS, DEFAULT, 1)}
 
@@ -53,7 +53,7 @@ def test_the_invalid_requests_are_refused() -> None:
     [pytest.param(need, marks=pytest.mark.long if need is Need.NOTHING else pytest.mark.slow) for need in Need],
     ids=lambda need: need.name.lower(),
 )
-def test_the_released_server_agrees(need: Need, nats_server_binary: Path) -> None:
+def test_nats_server_agrees_with_refjs_on_hunt_cases(need: Need, nats_server_binary: Path) -> None:
     """No case raises a false alarm on the newest nats-server."""
     traces = {
         case.name: case.trace for case in [each for each in hunted.cases() if need_of(each.trace) is need][::SAMPLE]

@@ -1,4 +1,4 @@
-"""The hunt itself: what differs is made small, told once, and does not hide what else differs."""
+"""A hunt shrinks each difference, reports it once, and does not let it hide other differences."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ from tests.support.stream_scenario import Scenario
 
 
 class BetweenReleases(Comparison):
-    """Compares refjs as it is with refjs as an older release: each difference is known to be there."""
+    """Compares refjs with its profile of an older release, so that every difference is a known one."""
 
     def __init__(self, other: Profile) -> None:
         self._other = other
@@ -58,7 +58,7 @@ class BetweenReleases(Comparison):
 
 
 def _hunt(other: Profile, traces: int) -> list[Cause]:
-    """Return the causes that come out of so many random traces."""
+    """Return the causes found in the given number of random traces."""
     causes, reported = Causes(), list[Cause]()
     timeless = (Case("", "", (), random_trace(3, number, {**STREAMS, Option.TIME: False})) for number in count())
     scheduler = Scheduler(BetweenReleases(other))
@@ -69,8 +69,8 @@ def _hunt(other: Profile, traces: int) -> list[Cause]:
     return reported
 
 
-def test_nothing_is_found_where_nothing_differs() -> None:
-    """A server that does what the reference does has no cause."""
+def test_hunt_finds_nothing_on_an_identical_server() -> None:
+    """A hunt finds no cause on a server that behaves like refjs."""
     assert _hunt(DEFAULT, 40) == []
 
 
@@ -108,8 +108,8 @@ def test_a_wrong_creation_time_hides_no_later_difference() -> None:
 
 
 @pytest.mark.long
-def test_each_cause_is_told_once_in_a_small_trace() -> None:
-    """What differs often is one cause with a few steps, and does not hide what differs besides."""
+def test_each_cause_is_reported_once_with_a_short_trace() -> None:
+    """A frequent difference is reported as one cause with a few steps, and does not hide other differences."""
     causes = _hunt(profile("2.11.0"), 60)
     assert sum(cause.explains for cause in causes) > 2 * len(causes)
     assert max(len(cause.finding.trace.steps) for cause in causes) <= 5
@@ -126,13 +126,13 @@ def test_random_traces_use_only_the_features_of_the_release() -> None:
 
 
 @pytest.mark.parametrize(("limit", "applies"), [(-1, True), (-2, False)])
-def test_old_releases_are_not_blamed_for_keeping_a_negative_limit(limit: int, *, applies: bool) -> None:
+def test_negative_limit_cases_are_skipped_before_release_2_12(limit: int, *, applies: bool) -> None:
     """nats-server began to replace such limits by their defaults in 2.12, which was an intended change."""
     trace = Scenario(max_msgs=limit).trace()
     assert (applies_to(trace, profile("2.11.0")), applies_to(trace, profile("2.12.0"))) == (applies, True)
 
 
-def test_vectors_that_need_no_operator_come_first() -> None:
+def test_hunt_starts_with_vectors_that_need_no_server_control() -> None:
     """A hunt begins with some vectors of every area, and leaves none out."""
     entries = corpus.read()
     sample, others = portions(entries, owned=True)
@@ -143,8 +143,8 @@ def test_vectors_that_need_no_operator_come_first() -> None:
     assert len(sample) + len(others) + len(operated) == len(entries) == sum(map(len, portions(entries, owned=False)))
 
 
-def test_a_comparison_that_is_given_up_leaves_nothing_behind() -> None:
-    """A server may have been only busy, and then it still has the streams of the traces that were running."""
+def test_abandoned_comparison_is_closed() -> None:
+    """The server may only have been busy, in which case it still has the streams of the running traces."""
     first = BetweenReleases(DEFAULT)
     scheduler = Scheduler(first)
     scheduler.recover(BetweenReleases(DEFAULT), None)
@@ -158,8 +158,8 @@ def _first(need: Need) -> Iterator[Case]:
 
 @pytest.mark.parametrize("need", list(Need))
 @pytest.mark.long
-def test_scripts_are_of_the_kind_that_was_asked_for(need: Need) -> None:
-    """Each search gets what it can play, the same for the same seed."""
+def test_generated_cases_match_the_requested_capability(need: Need) -> None:
+    """Each search gets only cases that it can run, and the same seed gives the same cases."""
     tried = list(_first(need))
     assert {need_of(script.trace) for script in tried[:50]} == {need}
     assert tried == list(_first(need))
@@ -174,13 +174,13 @@ def test_scripts_are_of_the_kind_that_was_asked_for(need: Need) -> None:
         ("%.a", "publish"),
     ],
 )
-def test_a_request_is_known_by_its_endpoint(subject: str, asked: str) -> None:
-    """Names of streams and consumers do not tell requests apart."""
+def test_request_subject_maps_to_its_api_endpoint(subject: str, asked: str) -> None:
+    """The endpoint of a request does not include stream or consumer names."""
     assert endpoint_of(subject) == asked
 
 
-def test_budgets() -> None:
-    """A budget is written in hours, minutes and seconds, and nothing else is one."""
+def test_budget_accepts_only_hours_minutes_and_seconds() -> None:
+    """A budget is written in hours, minutes and seconds. Any other text is refused."""
     assert [duration(text) for text in ("90s", "10m", "1h", "1h30m5s")] == [90, 600, 3600, 5405]
     for text in ("", "10", "m", "10x"):
         with pytest.raises(ValueError, match="^" + text):

@@ -41,7 +41,7 @@ def test_a_harmless_change_fails_only_in_strict_mode(change: str, vector: str) -
     assert [each.verdict for each in strictly(report, {vector: "known"}).outcomes] == [Verdict.EXPECTED]
 
 
-def test_a_harmless_difference_does_not_hide_a_harmful_one_in_the_same_step() -> None:
+def test_harmless_difference_does_not_hide_a_harmful_one_in_one_step() -> None:
     """INFO without ``go`` still fails if it also lacks ``max_payload``."""
     [outcome] = disguised(["PRO-INF-001/1"], HARMLESS["another INFO"], HARMFUL["no max_payload"]).outcomes
     assert outcome.verdict is Verdict.FAILED
@@ -68,7 +68,7 @@ def test_a_harmless_difference_does_not_hide_a_harmful_one_in_the_same_step() ->
         ({"type": _INFO, "streams": [{"ts": 1}]}, {"type": _INFO, "streams": [{"ts": 1, "node": "x"}]}, True),
     ],
 )
-def test_vectors_and_traces_agree_on_what_is_harmless(expected: Json, actual: Json, *, harmless: bool) -> None:
+def test_vectors_and_traces_agree_on_harmless_differences(expected: Json, actual: Json, *, harmless: bool) -> None:
     """A difference in a response is harmless only if every official client decodes the same values."""
     found = of_message({"json": exactly(expected)}, {"json": actual}, {})
     assert found
@@ -110,7 +110,7 @@ def test_protocol_errors_matter_if_clients_read_them() -> None:
     assert not of_error_line("-ERR 'Invalid Subject'", "+OK")
 
 
-def test_an_internal_error_costs_only_one_vector(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_internal_error_skips_only_the_affected_vector(monkeypatch: pytest.MonkeyPatch) -> None:
     """The other vectors keep their verdicts, and the report lists each error."""
     original = VectorRun.run
 

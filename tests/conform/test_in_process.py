@@ -1,4 +1,4 @@
-"""The vectors against refjs in this process, in virtual time; and against themselves: what they demand, they check."""
+"""The vectors run against refjs in process, in virtual time, and they check every value that they expect."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _WHERE: Final = frozenset({"expect", "messages", "info", "line"})
 
 @final
 class _Stammering(Link):
-    """A link to refjs that says everything twice."""
+    """A link to refjs that duplicates all of the server's output."""
 
     def __init__(self) -> None:
         self._link = in_process()()
@@ -50,15 +50,15 @@ class _Stammering(Link):
         self._link.close_all()
 
 
-def test_a_request_has_one_answer() -> None:
-    """A server that answers requests twice is told so."""
+def test_duplicate_response_fails_the_vector() -> None:
+    """A server that responds twice to each request fails with the expectation "one response"."""
     report = run("twice", _Stammering, corpus.choose(ENTRIES, ["api/*"], []), salt="test")
     assert {each.failure.expected for each in report.outcomes if each.failure is not None} == {"one response"}
 
 
 @pytest.mark.parametrize("area", sorted({entry.area for entry in ENTRIES}))
 def test_every_vector_passes_in_process(area: str) -> None:
-    """Refjs meets every vector, without waiting for any of the time that passes in them."""
+    """refjs passes every vector in virtual time, so no real time is spent waiting."""
     report = run("in-process", in_process(), corpus.choose(ENTRIES, [f"{area}/*"], []), salt="test")
     assert complaints(report) == []
     assert skipped(report) <= {"not", "until"}
@@ -67,20 +67,20 @@ def test_every_vector_passes_in_process(area: str) -> None:
 @pytest.mark.parametrize("release", ["2.10.25", "2.11.0", "2.11.11", "2.12.0", "2.12.6", "2.14.0", "2.14.6", "2.15.0"])
 @pytest.mark.long
 def test_every_vector_of_a_release_passes_in_its_profile(release: str) -> None:
-    """With the profile of an older release refjs meets the vectors that hold for that release."""
+    """With the profile of an older release, refjs passes the vectors that apply to that release."""
     report = run(release, in_process(release), ENTRIES, salt="test")
     assert report.profile.version == release
     assert complaints(report) == []
 
 
 @pytest.mark.parametrize(("broken", "stay"), [(1, False), (30, True)])
-def test_a_chance_failure_is_judged_again(broken: int, *, stay: bool) -> None:
-    """Side by side a few vectors may fail by chance, and are judged once more; many failures are no chance."""
+def test_few_failures_in_a_parallel_run_are_retried_but_many_are_not(broken: int, *, stay: bool) -> None:
+    """In a parallel run, a few failures may be due to chance and are retried. Many failures are not retried."""
     connect, opened = in_process(), count()
 
     def sometimes() -> Link:
         link = connect()
-        if 0 < next(opened) <= broken:  # the first link asks who is there
+        if 0 < next(opened) <= broken:  # The first link identifies the server.
             vars(link)["send"] = lambda *_: None
         return link
 
@@ -90,7 +90,7 @@ def test_a_chance_failure_is_judged_again(broken: int, *, stay: bool) -> None:
 
 
 @pytest.mark.long
-def test_a_run_in_process_repeats_itself() -> None:
+def test_in_process_run_is_deterministic() -> None:
     """Two runs with the same names exchange the same bytes."""
     first, second = (run("in-process", in_process(), ENTRIES, salt="same") for _ in range(2))
     for one, other in zip(first.outcomes, second.outcomes, strict=True):
@@ -98,7 +98,7 @@ def test_a_run_in_process_repeats_itself() -> None:
 
 
 def expectations(steps: list[Any], position: list[Any]) -> Iterator[list[Any]]:
-    """Yield the place of every literal that a step expects."""
+    """Yield the position of every literal that a step expects."""
     for number, step in enumerate(steps):
         here = [*position, number]
         if step["op"] == "repeat":
@@ -108,7 +108,7 @@ def expectations(steps: list[Any], position: list[Any]) -> Iterator[list[Any]]:
 
 
 def literals(value: Any, position: list[Any]) -> Iterator[list[Any]]:  # noqa: ANN401 (any JSON)
-    """Yield the place of every scalar in ``value``."""
+    """Yield the position of every scalar in ``value``."""
     if isinstance(value, dict):
         for key, inner in value.items():
             if key not in _LOOSE:
@@ -121,7 +121,7 @@ def literals(value: Any, position: list[Any]) -> Iterator[list[Any]]:  # noqa: A
 
 
 def spoiled(vector: Any, position: list[Any]) -> Any:  # noqa: ANN401 (any JSON)
-    """Return the vector with another literal at ``position``: one that no server answers."""
+    """Return the vector with the literal at ``position`` replaced by one that no server returns."""
     changed = copy.deepcopy(vector)
     holder = changed["steps"]
     for key in position[:-2]:
@@ -139,8 +139,8 @@ def spoiled(vector: Any, position: list[Any]) -> Any:  # noqa: ANN401 (any JSON)
 
 @pytest.mark.parametrize("area", sorted({entry.area for entry in ENTRIES}))
 @pytest.mark.slow
-def test_every_literal_of_an_expectation_matters(area: str) -> None:
-    """A vector in which any expected value is replaced by another one fails: nothing is written for show."""
+def test_changing_any_expected_value_fails_the_vector(area: str) -> None:
+    """Replacing any expected value makes the vector fail, which shows that every expectation is checked."""
     entries, positions = [], []
     for entry in (each for each in ENTRIES if each.area == area):
         original = json.loads((corpus.VECTORS / f"{entry.path}.json").read_text())

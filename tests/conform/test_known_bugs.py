@@ -32,7 +32,7 @@ def test_a_known_bug_is_recognised_only_on_nats_server() -> None:
 
 
 @pytest.mark.parametrize(("place", "is_known"), [("[0].json.storage", True), ("[0].json.streams", False)])
-def test_a_wrongly_stored_message_is_recognised_in_any_response_that_counts_it(place: str, *, is_known: bool) -> None:
+def test_known_bug_is_recognised_in_any_response_that_shows_it(place: str, *, is_known: bool) -> None:
     """The entry names stream info, and the shrunk trace ends with the account's usage."""
     builder = TraceBuilder()
     builder.create()
@@ -43,7 +43,7 @@ def test_a_wrongly_stored_message_is_recognised_in_any_response_that_counts_it(p
     assert known_bugs.match(finding) is None
 
 
-def test_every_known_bug_has_its_own_id_and_needs_certain_steps() -> None:
+def test_known_bugs_have_unique_ids_and_specific_patterns() -> None:
     """A pattern that matches any step would hide new bugs."""
     bugs = [*known_bugs.read(), *known_bugs.read(known_bugs.FIXED_FILE)]
     assert len({bug.id for bug in bugs}) == len(bugs)
@@ -61,13 +61,13 @@ def _purged_to_one(release: str) -> Finding:
 
 @pytest.mark.parametrize(("release", "is_known"), [("2.12.0", True), ("2.14.1", True), ("2.14.2", False), ("9", False)])
 def test_a_fixed_bug_is_recognised_only_on_the_releases_that_have_it(release: str, *, is_known: bool) -> None:
-    """If a later release showed the bug again, it would be a new finding. So is a trace that was not shrunk."""
+    """The bug is a new finding if a later release shows it again, or if the trace was not shrunk."""
     bug = known_bugs.match(_purged_to_one(release), is_shrunk=True)
     assert (bug and bug.id) == ("purge-to-one" if is_known else None)
     assert known_bugs.match(_purged_to_one(release)) is None
 
 
-def test_every_vector_that_a_measured_release_fails_belongs_to_one_fixed_bug() -> None:
+def test_each_vector_failed_by_old_releases_maps_to_one_fixed_bug() -> None:
     """The share of the bugs that a hunt finds would be too high if the list lacked some."""
     listed = [vector for bug in known_bugs.read(known_bugs.FIXED_FILE) for vector in bug.vectors]
     assert sorted(listed) == sorted({*releases.defects_of("2.12.0"), *releases.defects_of("2.14.0")})

@@ -94,14 +94,14 @@ def test_a_missing_level_is_detected(change: Change, absent: set[Level]) -> None
     assert absent.isdisjoint(level_of_vector(entry.vector) for entry in left)
 
 
-def test_an_announced_or_wanted_level_is_broken_rather_than_absent() -> None:
+def test_failing_level_that_is_announced_or_requested_counts_as_broken() -> None:
     """Detection cannot hide a total failure of a level that INFO announces or that the user asks for."""
     assert [each.name for each in _survey(Change(inward=without_api(""))).broken] == ["streams"]
     found = _survey(Change(inward=without_api("DIRECT.GET.")), Level.KEY_VALUE)
     assert (found.absent, [each.name for each in found.broken]) == (set(), ["key_value"])
 
 
-def test_a_member_of_a_cluster_gets_no_test_that_expects_a_standalone_server() -> None:
+def test_cluster_member_skips_standalone_only_tests() -> None:
     """A cluster accepts replicas and orders some checks differently, which is no finding."""
     member = Change(in_info(lambda info: {**info, "cluster": "c", "connect_urls": ["a:1", "b:1"]}))
     found = _survey(member)
@@ -120,7 +120,7 @@ def test_a_broken_echo_blocks_only_the_vectors_that_rely_on_it() -> None:
     assert not found.selection.is_empty
 
 
-def test_a_basic_finding_comes_first_in_its_level() -> None:
+def test_findings_are_sorted_by_level_with_basic_failures_first() -> None:
     """Findings are ordered by level, and a missing STREAM.DELETE precedes the other findings about streams."""
     paths = ["protocol/verbose", "basics/stream_delete", "streams/purge", "consumers/ack", "recovery/counter"]
     findings = [Deviation(rules=[], title=path, vector=ENTRIES[path].vector.id) for path in reversed(paths)]
@@ -128,7 +128,7 @@ def test_a_basic_finding_comes_first_in_its_level() -> None:
 
 
 @pytest.mark.parametrize("level", sorted(JETSTREAM - {Level.STREAMS, Level.OBJECT_STORE} | {Level.HEADERS}))
-def test_random_traces_lose_only_what_the_server_lacks(level: Level) -> None:
+def test_random_traces_drop_only_steps_for_unsupported_levels(level: Level) -> None:
     """A random trace keeps most of its steps, and none of them needs the missing level."""
     drawn = [islice(RandomCases(need, 1), 150) for need in (Need.NOTHING, Need.TIME)]
     cases = [case for some in drawn for case in islice((c for c in some if level in needed_by_trace(c.trace)), 2)]
@@ -138,7 +138,7 @@ def test_random_traces_lose_only_what_the_server_lacks(level: Level) -> None:
     assert sum(len(case.trace.steps) for case in reduced) > sum(len(case.trace.steps) for case in cases) / 2
 
 
-def test_a_consumer_is_kept_without_its_new_fields() -> None:
+def test_unsupported_fields_are_removed_from_consumer_create() -> None:
     """Only the unsupported field is removed from a request."""
     builder = TraceBuilder()
     builder.ask("CONSUMER.CREATE.S.C", {"config": {"deliver_subject": "d", "pause_until": "x"}, "pedantic": True})
@@ -148,7 +148,7 @@ def test_a_consumer_is_kept_without_its_new_fields() -> None:
     assert step.json == {"config": {"deliver_subject": "d"}}
 
 
-def test_a_hunt_plays_no_trace_that_asks_for_all_subjects() -> None:
+def test_hunt_skips_traces_with_a_stream_on_all_subjects() -> None:
     """A stream on ``>`` would capture the messages of the traces that run beside it."""
     builder = TraceBuilder()
     builder.create(subjects=[">"])
@@ -185,7 +185,7 @@ def test_a_core_only_server_gets_a_short_scorecard(
 
 
 @pytest.mark.usefixtures("core_only")
-def test_a_wanted_level_must_be_there(capsys: pytest.CaptureFixture[str]) -> None:
+def test_level_option_fails_the_run_if_the_server_lacks_the_level(capsys: pytest.CaptureFixture[str]) -> None:
     """``--level`` limits the run to some levels, and fails it if the server lacks one of them."""
     assert main(["conform", "run", "in-process", "--level", "headers"]) == 0
     assert "Passed 1 of 1 levels" in capsys.readouterr().out
@@ -232,7 +232,9 @@ def _card_of(*verdicts: tuple[Verdict, str], target: str = "server") -> Report:
         (Verdict.SKIPPED, f"{BLOCKED}PRO-DLV-003/2", Result.BLOCKED, 99),
     ],
 )
-def test_the_score_is_not_flattering(verdict: Verdict, reason: str, result: Result, percent: int) -> None:
+def test_one_failed_vector_keeps_the_score_below_100(
+    verdict: Verdict, reason: str, result: Result, percent: int
+) -> None:
     """One failed, excused or blocked vector among a thousand keeps a level from passing and the score below 100."""
     card = scorecard_of(_card_of(*[(Verdict.PASSED, "")] * 999, (verdict, reason)), [])
     assert (card.rows[0].result, card.percent) == (result, percent)
@@ -246,12 +248,12 @@ def test_a_finding_of_a_trace_fails_its_level() -> None:
     assert [(row.level, row.result) for row in card.rows] == [(Level.CORE, Result.PASS), (Level.MIRRORS, Result.FAIL)]
 
 
-def test_a_crash_during_unknown_traces_does_not_fail_the_core_level() -> None:
+def test_crash_without_a_known_trace_counts_against_the_streams_level() -> None:
     """Every trace uses streams, so such a crash belongs to that level."""
     assert level_of(Deviation(rules=[], title="", fatal=True)) is Level.STREAMS
 
 
-def test_the_name_of_a_server_stays_text_in_markdown() -> None:
+def test_server_name_is_escaped_in_markdown() -> None:
     """A target or a version cannot add links, HTML or lines to the Markdown file."""
     text = scorecard_of(_card_of((Verdict.PASSED, ""), target="<b>[x](y)\n# z"), []).as_markdown()
     assert "Server: \\<b\\>\\[x\\](y)\\\\n\\# z, version 1\n" in text

@@ -1,4 +1,4 @@
-"""Patterns: which values they accept, what they save, and how a difference is told."""
+"""Vector patterns: which values they match, what they save, and how they report a difference."""
 
 from __future__ import annotations
 
@@ -70,14 +70,14 @@ REFUSED: list[tuple[Any, Any, str]] = [
 
 
 @pytest.mark.parametrize(("pattern", "value"), ACCEPTED, ids=repr)
-def test_a_pattern_accepts(pattern: Any, value: Any) -> None:  # noqa: ANN401 (any JSON)
-    """A pattern accepts what it describes."""
+def test_pattern_accepts_matching_value(pattern: Any, value: Any) -> None:  # noqa: ANN401 (any JSON)
+    """A pattern accepts a value that it describes."""
     assert match(pattern, value, {}) is None
 
 
 @pytest.mark.parametrize(("pattern", "value", "place"), REFUSED, ids=repr)
-def test_a_pattern_refuses_and_tells_where(pattern: Any, value: Any, place: str) -> None:  # noqa: ANN401 (any JSON)
-    """A pattern refuses what it does not describe and names the place of the difference."""
+def test_pattern_rejects_other_value_and_reports_location(pattern: Any, value: Any, place: str) -> None:  # noqa: ANN401 (any JSON)
+    """A pattern rejects any other value and reports the location of the difference."""
     difference = match(pattern, value, {})
     assert difference is not None
     assert difference.location == place
@@ -92,28 +92,28 @@ def test_a_value_matches_itself_and_is_saved_as_it_is(value: Any) -> None:  # no
     assert fill("{{saved}}", scope) == value
 
 
-def test_names_are_filled_in_everywhere() -> None:
-    """A saved value replaces its name in texts, lists, objects and keys, and keeps its type where it stands alone."""
+def test_saved_values_are_substituted_in_strings_lists_and_keys() -> None:
+    """A saved value replaces its placeholder in strings, lists, objects and keys. A lone placeholder keeps its type."""
     scope: Scope = {"u": "K7", "n": 5}
     assert fill({"S{{u}}": ["{{n}}", "a{{n}}", 1]}, scope) == {"SK7": [5, "a5", 1]}
 
 
 def test_a_name_that_was_never_saved_is_an_error() -> None:
-    """Using a name that no step saved is a fault of the vector."""
+    """Using a name that no step saved is an error in the vector."""
     with pytest.raises(PatternError, match="`later`"):
         fill("{{later}}", {})
 
 
-def test_nothing_is_saved_of_what_is_absent() -> None:
-    """``$as`` accepts no member that is not there."""
+def test_as_operator_rejects_an_absent_field_and_saves_nothing() -> None:
+    """``$as`` does not match an absent member."""
     scope: Scope = {}
     assert match({"$as": "saved"}, ABSENT, scope) is not None
     assert scope == {}
 
 
 @given(st.lists(st.lists(st.booleans(), min_size=4, max_size=4), max_size=4))
-def test_an_assignment_uses_each_value_once(table: list[list[bool]]) -> None:
-    """An assignment gives each pattern a value that fits, none twice, and is found where a search of all finds one."""
+def test_unordered_matching_assigns_each_value_at_most_once(table: list[list[bool]]) -> None:
+    """An assignment gives each pattern a distinct matching value, and is found whenever exhaustive search finds one."""
     chosen = assign(len(table), 4, lambda pattern, value: table[pattern][value])
     reachable = {frozenset[int]()}
     for row in table:
@@ -125,7 +125,7 @@ def test_an_assignment_uses_each_value_once(table: list[list[bool]]) -> None:
 
 
 def test_names_in_an_object_may_begin_with_a_dollar() -> None:
-    """What ``$exact`` and ``$object`` hold are names and no operators, and their patterns are checked."""
+    """The keys inside ``$exact`` and ``$object`` are field names, not operators. Their patterns are still checked."""
     for operator in ("$exact", "$object"):
         check_pattern({operator: {"$KV.a": 1, "$KV.b": {"$any": True}}}, "$")
         with pytest.raises(PatternError, match="unknown matcher `\\$b`"):

@@ -68,7 +68,7 @@ def _findings(paths: Sequence[str], *changes: Change) -> list[Deviation]:
 
 
 @pytest.mark.parametrize("responds", [True, False])
-def test_a_server_that_refuses_new_clients_is_hung_only_if_no_connection_responds(
+def test_server_refusing_clients_is_hung_only_if_no_connection_responds(
     monkeypatch: pytest.MonkeyPatch, *, responds: bool
 ) -> None:
     """A server at its connection limit may refuse the liveness probe without sending INFO."""
@@ -96,7 +96,7 @@ def test_a_server_that_refuses_new_clients_is_hung_only_if_no_connection_respond
 
 
 @pytest.mark.parametrize("vector", ["PRO-DLV-002/1", "PRO-DLV-002/3", "CON-PSH-002/2"])
-def test_a_queue_group_that_gets_only_the_first_21_messages_fails(vector: str) -> None:
+def test_vectors_detect_a_queue_group_that_stops_after_21_messages(vector: str) -> None:
     """Each subscription loses messages only after it has received 21."""
     received: dict[bytes, int] = {}
 
@@ -160,7 +160,7 @@ def test_bugs_that_different_releases_fixed_are_separate_findings() -> None:
 
 
 @pytest.mark.usefixtures("_different_fixes")
-def test_a_stored_id_still_excuses_both_parts_of_a_split_finding() -> None:
+def test_old_baseline_id_excuses_both_parts_of_a_split_finding() -> None:
     """The baseline was written when both vectors were in one finding."""
     report = _on_release("2.12.0")
     first, second = [each for each in of_vectors(report, {}) if each.place.endswith("purged")][:2]
@@ -189,7 +189,7 @@ def test_a_wrong_initial_ack_floor_is_one_finding_for_all_start_positions() -> N
     assert [len(each.failures) for each in findings_of(failures)] == [3]
 
 
-def test_a_rule_that_does_not_mention_the_wrong_field_of_a_shrunk_trace_is_a_guess() -> None:
+def test_rule_not_mentioning_the_wrong_field_is_marked_as_a_guess() -> None:
     """The rule of the generated case shares only a setting with the trace."""
     [finding] = findings_of([_wrong_floor("CON-POS-004", deliver_policy="by_start_sequence", opt_start_seq=2)])
     assert finding.guessed
@@ -198,7 +198,7 @@ def test_a_rule_that_does_not_mention_the_wrong_field_of_a_shrunk_trace_is_a_gue
     assert (finding.rules[0], finding.guessed) == ("CON-POS-008", False)
 
 
-def test_a_rule_about_the_failed_request_is_not_a_guess() -> None:
+def test_rule_about_the_failed_request_is_not_marked_as_a_guess() -> None:
     """The rule describes a reset, although it does not mention every field of the response."""
     script = Scenario()
     script.publish(3)
@@ -255,7 +255,7 @@ def test_each_missing_protocol_error_names_its_input() -> None:
         ("{{u}}-in", "in"),
     ],
 )
-def test_a_subject_keeps_all_its_tokens_without_the_prefix(text: str, readable: str) -> None:
+def test_placeholder_prefix_is_replaced_without_dropping_tokens(text: str, readable: str) -> None:
     """A subject with fewer tokens would match other messages, or would not be valid."""
     assert plain(text) == readable
 

@@ -1,4 +1,4 @@
-"""The oracle notices what is wrong: each known fault fails the vectors about it, and no others."""
+"""Each injected bug fails exactly the vectors that cover it."""
 
 from __future__ import annotations
 
@@ -168,13 +168,13 @@ MUTANTS: Final = (
 
 
 def failing(report: Report) -> set[str]:
-    """Return the ids of the vectors that are not met."""
+    """Return the IDs of the failed vectors."""
     return {each.entry.vector.id for each in report.outcomes if each.failure is not None}
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
 @pytest.mark.long
-def test_a_fault_fails_exactly_the_vectors_about_it(mutant: Mutant) -> None:
-    """A server with a known fault fails exactly the vectors that the fault concerns."""
+def test_injected_bug_fails_exactly_the_expected_vectors(mutant: Mutant) -> None:
+    """A server with a known bug fails exactly the vectors that cover that bug."""
     noticed = failing(run("mutant", mutant.link, ENTRIES, salt="mutant"))
     assert noticed == set(mutant.failing)

@@ -1,4 +1,4 @@
-"""The vectors over TCP: the released nats-server does what they demand, and so does refjs."""
+"""Both nats-server and refjs pass the vectors over TCP."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ from tests.conform.helpers import complaints, skipped
 from tests.released_server import followed
 
 OPERATED: Final = ("clusters/*", "configuration/*", "recovery/*", "reload/*")
-"""The vectors that end servers or change their configuration."""
+"""The vectors that stop servers or change their configuration."""
 
 
 @pytest.mark.peer
 @pytest.mark.long
-def test_every_vector_passes_on_the_released_server(nats_server_binary: Path) -> None:
-    """The released nats-server meets every vector but those that are about other releases, or about its defects."""
+def test_every_vector_passes_on_nats_server(nats_server_binary: Path) -> None:
+    """nats-server passes every vector, except those for other releases and those for its known defects."""
     excused = defects_of(followed().release)
     with RealServer(binary=nats_server_binary) as server:
         report = run(server.url, link_factory(server.url), corpus.read(), salt="test", jobs=8, baseline=excused)
@@ -33,7 +33,7 @@ def test_every_vector_passes_on_the_released_server(nats_server_binary: Path) ->
 
 
 def test_every_vector_passes_on_refjs_over_tcp() -> None:
-    """The server that ``refjs serve`` starts meets every vector, like the broker in process."""
+    """A server started with ``refjs serve`` passes every vector, as the in-process broker does."""
     with RefjsServer() as server:
         report = run(server.url, link_factory(server.url), corpus.read(), salt="test", jobs=8)
     assert complaints(report) == []
@@ -42,16 +42,16 @@ def test_every_vector_passes_on_refjs_over_tcp() -> None:
 
 @pytest.mark.peer
 @pytest.mark.slow
-def test_the_released_server_meets_what_needs_an_operator(nats_server_binary: Path) -> None:
-    """The released nats-server meets every vector about restarts, kills, configurations and clusters."""
+def test_nats_server_passes_restart_config_and_cluster_vectors(nats_server_binary: Path) -> None:
+    """nats-server passes every vector about restarts, kills, configurations and clusters."""
     report = run_vectors(start=f"{nats_server_binary} -c {{config}}", vectors=OPERATED)
     assert complaints(report) == []
     assert "not" not in skipped(report)
 
 
 @pytest.mark.slow
-def test_refjs_meets_what_needs_an_operator() -> None:
-    """Servers of ``refjs serve`` meet every vector about restarts, kills, configurations and clusters."""
+def test_refjs_passes_restart_config_and_cluster_vectors() -> None:
+    """``refjs serve`` passes every vector about restarts, kills, configurations and clusters."""
     report = run_vectors(start=f"{sys.executable} -m refjs serve -c {{config}}", vectors=OPERATED)
     assert complaints(report) == []
     assert "not" not in skipped(report)

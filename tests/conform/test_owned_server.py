@@ -1,4 +1,4 @@
-"""Servers that the oracle starts itself."""
+"""Servers that the conformance suite starts itself."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ REFJS: Final = f"{sys.executable} -m refjs serve"
 
 @pytest.fixture
 def command(tmp_path: Path) -> str:
-    """Return the command of a server that only greets and reads its configuration."""
+    """Return the start command of a server that only sends INFO and reads its configuration."""
     program = tmp_path / "server.py"
     program.write_text(SERVER)
     return f"{sys.executable} {program} {{config}}"
@@ -58,7 +58,7 @@ def home_of(server: OwnedServer) -> Path:
 
 
 def exists(process: int) -> bool:
-    """Tell whether a process is there."""
+    """Return whether a process exists."""
     try:
         os.kill(process, 0)
     except ProcessLookupError:
@@ -66,8 +66,8 @@ def exists(process: int) -> bool:
     return True
 
 
-def test_nothing_is_left_of_a_server(command: str) -> None:
-    """Neither a process nor a folder outlives the ``with`` block, also where a shell runs the server."""
+def test_closing_a_server_removes_its_process_and_directory(command: str) -> None:
+    """The process and the directory are gone after the ``with`` block, even if a shell started the server."""
     with OwnedServer(f"sh -c '{command}; true'") as server:
         home = home_of(server)
         process = int((home / "log").read_text().split()[1])
@@ -76,8 +76,8 @@ def test_nothing_is_left_of_a_server(command: str) -> None:
     assert not exists(process)
 
 
-def test_a_server_that_does_not_end_is_killed_and_named(command: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A restart fails with a sentence and the end of the log where the server ignores SIGTERM."""
+def test_server_ignoring_sigterm_is_killed_and_reported(command: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """If the server ignores SIGTERM, a restart fails with an error that quotes the end of the log."""
     monkeypatch.setattr(owned, "_CLOSE_SECONDS", 0.2)
     with OwnedServer(f"{command} stubborn") as server:
         monkeypatch.setattr(owned, "_STOP_SECONDS", 0.2)
@@ -100,14 +100,14 @@ def test_a_server_that_does_not_end_is_killed_and_named(command: str, monkeypatc
         ),
     ],
 )
-def test_what_does_not_serve_is_refused(words: str, complaint: str) -> None:
-    """A command that starts no server is told in one sentence."""
+def test_start_command_that_starts_no_server_is_an_error(words: str, complaint: str) -> None:
+    """A command that starts no server raises an error that gives the reason."""
     with pytest.raises(TargetError, match=complaint), OwnedServer(words):
         pass
 
 
-def test_a_server_that_never_listens_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A command that goes on without greeting clients is ended."""
+def test_server_that_never_listens_is_stopped_after_a_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A process that keeps running without sending INFO is stopped."""
     monkeypatch.setattr(owned, "_START_SECONDS", 0.3)
     server = OwnedServer(f"{sys.executable} -c 'import time; time.sleep(60)' {{port}}")
     began = time.monotonic()
@@ -117,8 +117,8 @@ def test_a_server_that_never_listens_is_given_up(monkeypatch: pytest.MonkeyPatch
     assert not server.running
 
 
-def test_what_holds_the_oracle_up_is_no_fault_of_the_server() -> None:
-    """Seconds in which the oracle itself stood still do not count as patience with a server."""
+def test_pause_of_the_test_runner_does_not_count_towards_the_timeout() -> None:
+    """Time during which the suite's own process was suspended does not count towards the timeout for a server."""
     program = "import time; from refjs.conform.owned.server import looks; print(); print(sum(1 for _ in looks(0.5)))"
     with subprocess.Popen([sys.executable, "-uc", program], stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
@@ -129,16 +129,16 @@ def test_what_holds_the_oracle_up_is_no_fault_of_the_server() -> None:
         assert int(process.stdout.read()) > 20
 
 
-def test_a_running_server_reads_other_settings(command: str) -> None:
-    """A reload returns when the server has taken the settings, and tells where it has not."""
+def test_reload_succeeds_or_reports_the_rejected_config(command: str) -> None:
+    """A reload returns once the server has accepted the settings, and raises an error if it rejects them."""
     with OwnedServer(command) as server:
         server.reload({"tags": ["good"]})
         with pytest.raises(TargetError, match=r"rejected the new configuration\. Its log ends with: .*Failed"):
             server.reload({"tags": ["bad"]})
 
 
-def test_a_server_that_ended_by_itself_is_started_for_the_next_vector(command: str) -> None:
-    """A vector finds a running server, also where the one before it made the server end."""
+def test_dead_server_is_restarted_for_the_next_vector(command: str) -> None:
+    """Each vector gets a running server, even if the previous vector crashed it."""
     server = OwnedServer(command)
     rack = ServerGroup({"": server})
     try:
@@ -153,8 +153,8 @@ def test_a_server_that_ended_by_itself_is_started_for_the_next_vector(command: s
 
 
 @pytest.mark.long
-def test_vectors_that_restart_are_judged_on_an_owned_server() -> None:
-    """With a command vectors may restart the server; without one they are skipped as not judged."""
+def test_restart_vectors_run_only_with_a_start_command() -> None:
+    """Vectors that restart the server run if there is a start command, and are skipped otherwise."""
     with OwnedServer(f"{REFJS} -js -p {{port}} -sd {{store}}") as server:
         report = run_vectors(server.url, vectors=["STR-SEQ-004/1"])
         assert [each.reason for each in report.outcomes] == ["not run: the vector needs a server restart"]
@@ -164,8 +164,8 @@ def test_vectors_that_restart_are_judged_on_an_owned_server() -> None:
         assert report.count(Verdict.PASSED) == 2
 
 
-def test_a_port_that_is_taken_meanwhile_is_exchanged(command: str) -> None:
-    """Where another program takes the chosen port before the server starts, the server gets another one."""
+def test_server_gets_another_port_if_its_port_is_taken(command: str) -> None:
+    """If another program takes the chosen port before the server starts, the server gets another port."""
     server = OwnedServer(command)
     with socket.create_server(server._address), server:
         assert server.running

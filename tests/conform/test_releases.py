@@ -1,4 +1,4 @@
-"""By which release a server is judged, and what is known about each."""
+"""How the suite chooses the release to check a server against, and what it knows about each release."""
 
 from __future__ import annotations
 
@@ -30,28 +30,28 @@ from tests.tools.releases import ranges
         ("", DEFAULT.release),
     ],
 )
-def test_a_server_is_judged_by_the_release_that_it_is(version: str, release: str) -> None:
-    """A nats-server is held to its own release, any other server to the newest one."""
+def test_server_version_selects_the_release_to_check_against(version: str, release: str) -> None:
+    """A nats-server is checked against its own release, and any other server against the newest release."""
     assert meant_by(version) == release
 
 
-def test_a_line_stands_for_its_newest_release() -> None:
-    """``2.12`` names the newest release that is known of that line."""
+def test_minor_version_resolves_to_its_newest_patch_release() -> None:
+    """``2.12`` means the newest known 2.12.x release."""
     assert named("2.12") == "2.12.8"
     assert named("2.14.0") == "2.14.0"
 
 
 @pytest.mark.parametrize("text", ["", "2", "2.13", "2.12.99", "newest"])
 def test_an_unknown_release_is_refused(text: str, capsys: pytest.CaptureFixture[str]) -> None:
-    """What names no release gets one sentence that says which there are."""
+    """An unknown release gets a one-line error that gives the range of known releases."""
     assert main(["conform", "run", "in-process", "--vector", "api/level", "--as", text]) == WRONG_USAGE
     reported = capsys.readouterr().err
     assert ": use one from 2.10.25 to" in reported
     assert reported.count("\n") == 1
 
 
-def test_any_server_can_be_judged_as_another_release(capsys: pytest.CaptureFixture[str]) -> None:
-    """With ``--as`` what the server says about itself does not matter."""
+def test_as_option_overrides_the_server_version(capsys: pytest.CaptureFixture[str]) -> None:
+    """With ``--as``, the version that the server reports is ignored."""
     unknown_field = ["conform", "run", "in-process", "--vector", "streams/create_unknown_field*"]
     assert main(unknown_field) == MET
     assert main([*unknown_field, "--as", "2.11"]) == NOT_MET
@@ -61,8 +61,8 @@ def test_any_server_can_be_judged_as_another_release(capsys: pytest.CaptureFixtu
     assert verdicts == {"create_unknown_field": Verdict.FAILED, "create_unknown_field_ignored": Verdict.SKIPPED}
 
 
-def test_the_record_is_about_vectors_that_there_are() -> None:
-    """The record names vectors and releases that exist, and none to which the vector does not apply."""
+def test_release_record_names_only_existing_vectors_and_releases() -> None:
+    """The record names only existing vectors and releases, and no release to which the vector does not apply."""
     record: Any = json.loads(RECORD.read_text())
     vectors = {entry.vector.id: entry.vector for entry in corpus.read()}
     assert set(record["released"]) <= set(RELEASES)
@@ -73,15 +73,15 @@ def test_the_record_is_about_vectors_that_there_are() -> None:
         assert since is None or corpus.release_of(since) <= corpus.release_of(first), name
 
 
-def test_releases_in_a_row_are_told_as_a_range() -> None:
-    """Releases that followed each other are told as the first and the last."""
+def test_consecutive_releases_are_shown_as_a_range() -> None:
+    """Consecutive releases are abbreviated to the first and the last."""
     released = ["2.10.26", "2.11.0", "2.11.1", "2.12.0"]
     assert ranges(["2.11.0", "2.10.26", "2.12.0"], released) == ["2.10.26 to 2.11.0", "2.12.0"]
     assert ranges([], released) == []
 
 
-def test_a_known_defect_is_found_by_its_vector() -> None:
-    """The record tells which releases fail a vector, and none for a vector that all of them meet."""
+def test_known_defects_are_looked_up_by_vector_and_release() -> None:
+    """The record lists the releases that fail a vector, and lists none for a vector that all releases pass."""
     assert known("STR-PRG-004/3") == ("2.10.25 to 2.14.1",)
     assert known("STR-XXX-001/1") == ()
     assert "STR-PRG-004/3" in defects_of("2.12.5")

@@ -63,7 +63,7 @@ def _too_many_kept() -> Deviation:
     return failure_of(script.trace(), lambda heard: heard[0]["json"]["state"].update(messages=2))
 
 
-def test_scripts_keep_what_users_wrote() -> None:
+def test_reproductions_preserve_special_characters_in_payloads() -> None:
     """Every form of a reproduction has the payload of the trace, whatever characters are in it."""
     script = Scenario()
     text = """'a' "b" {c} {{d}} <e> \\ \n \u2028"""
@@ -78,7 +78,7 @@ def test_scripts_keep_what_users_wrote() -> None:
 
 
 @pytest.mark.long
-def test_the_programs_of_a_trace_exit_with_1_only_on_the_faulty_server(tmp_path: Path) -> None:
+def test_generated_repro_script_exits_one_only_on_the_faulty_server(tmp_path: Path) -> None:
     """The nats-py program also prints the actual value next to the expected one."""
     file = tmp_path / "shown.py"
     file.write_text(scripts.other_forms(_too_many_kept(), DEFAULT).program)
@@ -91,7 +91,7 @@ def test_the_programs_of_a_trace_exit_with_1_only_on_the_faulty_server(tmp_path:
     assert "state.messages\n    got:      2\n    expected: 1" in ran[0].stdout.decode()
 
 
-def test_the_reproduction_of_a_trace_looks_for_its_own_symptom() -> None:
+def test_reproduction_exit_code_identifies_its_own_symptom() -> None:
     """It exits with 1 for that symptom, with 0 on a correct server, and with 2 for another difference."""
     script = Scenario()
     for lane in ("first", "second"):
@@ -121,8 +121,8 @@ def test_a_finding_is_reproduced_before_it_is_reported(tmp_path: Path) -> None:
     assert "from refjs" not in finding["scripts"]["program"]
 
 
-def test_a_failure_that_does_not_repeat_is_listed_apart(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """It still fails the run, but it is not presented as a reproducible bug."""
+def test_unreproducible_failure_is_listed_as_unconfirmed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A failure that does not repeat still fails the run, but is not presented as a reproducible bug."""
     once = failures.of_vectors(disguised(["STR-DUP-001/1"], HARMFUL["duplicates not flagged"]), {})
     monkeypatch.setattr(failures, "of_vectors", lambda *_: once)
     code, report = _run(tmp_path, "run", "in-process", "--vector", "STR-DUP-001/1")
@@ -148,7 +148,7 @@ def test_a_shortened_vector_still_saves_the_names_that_it_uses() -> None:
     assert VectorRun(BrokerLink(new_broker()), {"u": "REFJS001"}).run(shortened) is None
 
 
-def test_the_vector_for_a_refused_pull_keeps_listening() -> None:
+def test_vector_for_a_refused_pull_checks_that_no_message_follows() -> None:
     """The bug may be that a message follows the refusal."""
     script = Scenario()
     script.consumer()
@@ -159,8 +159,8 @@ def test_the_vector_for_a_refused_pull_keeps_listening() -> None:
     assert steps[-1] == {"op": "silent", "sub": ["refused"]}
 
 
-def test_the_steps_of_a_vector_show_what_matters() -> None:
-    """They have reply subjects and literal lines, and no placeholders or repeated sentences."""
+def test_vector_steps_are_described_in_plain_words() -> None:
+    """The descriptions include reply subjects and literal lines, and have no placeholders or repeated sentences."""
     publish = {"op": "pub", "subject": "{{u}}.a", "text": "x"}
     steps = [
         {"op": "repeat", "times": 3, "steps": [{**publish, "text": "m{{i}}"}]},
@@ -204,7 +204,7 @@ def test_a_crash_is_reported_with_the_log(tmp_path: Path, capsys: pytest.Capture
 def test_a_crash_without_a_known_trace_has_a_reproduction(
     subject: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """It plays all the traces that were running. The crash fails the run even if they do not repeat it."""
+    """The reproduction runs all the traces that were in progress. The run fails even if the crash does not repeat."""
     running = [
         Trace(steps=[Request(at=0, lane="a", subject=f"$JS.API.{each}")], end=9) for each in ("STREAM.NAMES", subject)
     ]
@@ -221,7 +221,7 @@ def test_a_crash_without_a_known_trace_has_a_reproduction(
         assert reproduce(_test_in(crash["scripts"]["reproduction"]), [correct.url]) == 0
 
 
-def test_a_server_that_does_not_start_has_not_crashed() -> None:
+def test_failure_to_start_is_not_reported_as_a_crash() -> None:
     """The search says that it could not run."""
     sent: list[Message] = []
     Searcher(Search(Need.NOTHING, "", "false {port}", DEFAULT.release, 1, 1.0), sent.append).run()
@@ -265,7 +265,7 @@ def test_a_trace_may_lose_its_connection_while_it_waits_for_a_restart() -> None:
 
 
 @pytest.mark.parametrize("broken", ["other_forms", "print_findings"])
-def test_an_internal_error_in_a_report_loses_nothing_else(
+def test_internal_error_while_reporting_still_writes_the_reports(
     tmp_path: Path, broken: str, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """The files are written, every report mentions the error, and the exit code is not that of a finding."""
@@ -286,8 +286,8 @@ def test_an_internal_error_in_a_report_loses_nothing_else(
         assert "Traceback" not in text
 
 
-def test_imitation_fails_a_run_only_with_strict(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Without the flag it is counted in one line, and listed apart in the JSON report."""
+def test_cosmetic_difference_fails_the_run_only_with_strict(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """Without ``--strict``, the difference is counted in one line and listed separately in the JSON report."""
     with InProcessServer() as server, Proxy(server.url, HARMLESS["wording"]) as foreign:
         words = ["run", foreign.url, "--vector", "CON-API-004/1"]
         code, report = _run(tmp_path, *words)
@@ -301,8 +301,8 @@ def test_imitation_fails_a_run_only_with_strict(tmp_path: Path, capsys: pytest.C
     )
 
 
-def test_the_page_can_be_filtered_and_says_what_was_not_tried(tmp_path: Path) -> None:
-    """Every finding has a level, a severity and a cause, and each of them has a button and a rule that hides others."""
+def test_html_report_has_filters_and_lists_skipped_vectors(tmp_path: Path) -> None:
+    """Each finding has a level, a severity and a cause, and each of those has a filter button and a CSS rule."""
     changes = HARMFUL["duplicates not flagged"], HARMFUL["no max_payload"], HARMLESS["another INFO"]
     chosen = [f"--vector={each}" for each in ("STR-DUP-001/1", "PRO-INF-001/1", "CLU-PUB-004/2")]
     with InProcessServer() as server, Proxy(server.url, *changes) as faulty:
@@ -317,7 +317,7 @@ def test_the_page_can_be_filtered_and_says_what_was_not_tried(tmp_path: Path) ->
 
 
 @pytest.mark.long
-def test_the_author_of_a_server_reads_what_to_do(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_report_on_a_naive_server_gives_rules_and_steps(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Each mistake is reported with its rule, its steps and its settings."""
     chosen = [f"--vector={rule}/[0-9]" for rule in ("STR-LIM-001", "STR-PRG-004", "STR-INF-006")]
     with evening_server.running() as server:
@@ -334,7 +334,7 @@ def test_the_author_of_a_server_reads_what_to_do(tmp_path: Path, capsys: pytest.
 
 @pytest.mark.long
 def test_a_baseline_from_release_0_2_excuses_the_same_run(tmp_path: Path) -> None:
-    """It can be converted to the current IDs, and the reasons are kept."""
+    """An old baseline can be converted to the current IDs, and its reasons are kept."""
     stored, written = Path(__file__).with_name("baseline_0_2.json"), tmp_path / "written.json"
     globs = [*(f"STR-{group}-*/[0-9]" for group in ("BAT", "CRT", "CFG", "PRG")), "STR-FST-012/1"]
     # This server accepts overlapping subjects, so in parallel one vector's stream could answer another's publish.
@@ -346,7 +346,7 @@ def test_a_baseline_from_release_0_2_excuses_the_same_run(tmp_path: Path) -> Non
     assert set(new.values()) <= set(old.values())
 
 
-def test_the_old_ranking_knows_the_current_failure_messages() -> None:
+def test_phrases_for_old_baselines_match_current_failure_messages() -> None:
     """If a failure message is reworded, its entry in ``ORIGINAL_PHRASES`` must change too, or old baselines break."""
     files = ("interpreter.py", "matching.py", "link.py", "differences.py")
     source = "".join((corpus.VECTORS.parent / name).read_text(encoding="utf-8") for name in files)
@@ -362,8 +362,10 @@ def test_the_old_ranking_knows_the_current_failure_messages() -> None:
     ],
     ids=["another protocol", "too much", "no JSON"],
 )
-def test_what_is_no_nats_server_gets_a_sentence(said: bytes, sentence: str, capsys: pytest.CaptureFixture[str]) -> None:
-    """A target that greets with anything else ends the run in a sentence, whatever and however much it says."""
+def test_target_that_is_not_a_nats_server_exits_three(
+    said: bytes, sentence: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """A target whose greeting is not a valid INFO ends the run with a clear error, however much it sends."""
 
     class Liar(socketserver.BaseRequestHandler):
         def handle(self) -> None:
@@ -377,8 +379,8 @@ def test_what_is_no_nats_server_gets_a_sentence(said: bytes, sentence: str, caps
     assert sentence in capsys.readouterr().err
 
 
-def test_a_server_that_is_gone_is_not_asked_again(capsys: pytest.CaptureFixture[str]) -> None:
-    """Vectors that no server is left for are counted in one sentence, and do not fail."""
+def test_vectors_are_not_run_after_the_server_disappears(capsys: pytest.CaptureFixture[str]) -> None:
+    """Once the server is gone, the remaining vectors are counted in one sentence and do not fail."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
 
         def greet_once() -> None:

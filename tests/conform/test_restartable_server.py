@@ -1,4 +1,4 @@
-"""The server that traces restart."""
+"""The server process that traces restart."""
 
 from __future__ import annotations
 
@@ -36,15 +36,15 @@ with socket.create_server(("127.0.0.1", int(sys.argv[1]))) as listener:
 
 @pytest.fixture
 def url() -> str:
-    """Return an address on which nobody listens."""
+    """Return an address on which nothing listens."""
     with socket.socket() as listener:
         listener.bind(("127.0.0.1", 0))
         port = listener.getsockname()[1]
     return f"nats://127.0.0.1:{port}"
 
 
-def test_it_is_there_again_after_each_restart(url: str, tmp_path: Path) -> None:
-    """A server that is told to end can prepare for it, one that is killed cannot; after both another one greets."""
+def test_server_comes_back_after_clean_restart_and_after_kill(url: str, tmp_path: Path) -> None:
+    """A stopped server can shut down cleanly, and a killed one cannot. In both cases a new process sends INFO."""
     program, log = tmp_path / "server.py", tmp_path / "log"
     program.write_text(SERVER)
     with OwnedServer(f"{sys.executable} {program} {url.rpartition(':')[2]} {log}", url) as server:
@@ -56,14 +56,14 @@ def test_it_is_there_again_after_each_restart(url: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("command", ["/no/such/server", f"{sys.executable} -c pass"])
-def test_what_does_not_serve_is_refused(url: str, command: str) -> None:
-    """A command that cannot be run, or ends, is told by name."""
+def test_start_command_that_fails_is_named_in_the_error(url: str, command: str) -> None:
+    """The error names a command that cannot be run or that exits."""
     with pytest.raises(TargetError, match=command.partition(" ")[0]), OwnedServer(command, url):
         pass
 
 
-def test_a_port_that_is_taken_is_refused() -> None:
-    """Nobody else's server is restarted."""
+def test_restart_is_refused_if_another_process_holds_the_port() -> None:
+    """The suite never restarts a server that it did not start."""
     with socket.create_server(("127.0.0.1", 0)) as listener:
         server = OwnedServer("nats-server", f"nats://127.0.0.1:{listener.getsockname()[1]}")
         with pytest.raises(TargetError, match="already"):

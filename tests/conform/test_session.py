@@ -1,4 +1,4 @@
-"""A connection as vectors see it: what comes is sorted, however it is cut."""
+"""A vector's connection sorts incoming frames correctly, however the bytes are split."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from refjs.conform.session import Session, Subscription
 from refjs.wire.client import PONG
 
 
-def test_a_greeting_may_come_together_with_answers() -> None:
-    """A server that is so late that nothing waits for its greeting any more may have answered meanwhile."""
+def test_info_and_later_frames_are_parsed_from_one_read() -> None:
+    """If INFO is so late that the client has stopped waiting for it, responses may arrive in the same read."""
     session = Session()
     subscription = session.by_sid[b"1"] = Subscription("c", b"1")
     assert session.take_info(b'INFO {"server_', count()) == b""

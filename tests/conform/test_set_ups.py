@@ -137,7 +137,7 @@ def test_no_output_contains_a_secret(
 
 @pytest.mark.peer
 @pytest.mark.parametrize("name", ["nkey", "client certificate"])
-def test_traces_log_in_too(name: str, nats_server_binary: Path, tmp_path: Path) -> None:
+def test_traces_connect_with_nkeys_and_client_certificates(name: str, nats_server_binary: Path, tmp_path: Path) -> None:
     """Traces use TLS, and sign the nonce of each connection."""
     settings, flags, _ = _set_up(name, tmp_path)
     options = {flag[2:].removeprefix("tls"): value for flag, _, value in (each.partition("=") for each in flags)}
@@ -163,7 +163,7 @@ def test_traces_log_in_too(name: str, nats_server_binary: Path, tmp_path: Path) 
         ("token", ["--tlsca={folder}/other.pem"], "does not offer TLS"),
     ],
 )
-def test_a_wrong_set_up_is_not_a_finding(
+def test_wrong_login_or_tls_options_exit_three_without_a_finding(
     name: str,
     flags: list[str],
     message: str,
@@ -195,7 +195,7 @@ def test_a_wrong_set_up_is_not_a_finding(
         ("tls_first=no", "write tls_first=1"),
     ],
 )
-def test_a_bad_file_or_option_gets_one_sentence(query: str, message: str, tmp_path: Path) -> None:
+def test_bad_credentials_file_or_option_gets_a_clear_error(query: str, message: str, tmp_path: Path) -> None:
     """The error says what is wrong, and does not quote a seed."""
     seed = identities.user_key().seed
     (tmp_path / "seed").write_text(seed)
@@ -271,7 +271,9 @@ def test_a_running_cluster_without_jetstream_is_tested(
 
 @pytest.mark.peer
 @pytest.mark.slow
-def test_servers_that_do_not_route_fail(nats_server_binary: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_urls_of_unrouted_servers_fail_the_clustering_level(
+    nats_server_binary: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     """Several URLs promise a cluster, so a missing route is a finding."""
     with _serving(nats_server_binary, {}) as one, _serving(nats_server_binary, {}) as other:
         assert main(["conform", "run", f"{one},{other}", "--level", "clustering"]) == 1
@@ -295,7 +297,7 @@ def test_an_adapter_writes_the_configuration(nats_server_binary: Path, tmp_path:
     ("adapter", "message"),
     [("no-such-adapter", "cannot be run: No such file"), ("sh -c 'echo broken >&2; exit 3'", "code 3: broken")],
 )
-def test_a_failing_adapter_gets_one_sentence(adapter: str, message: str) -> None:
+def test_failing_config_adapter_gets_a_clear_error(adapter: str, message: str) -> None:
     """The error names the adapter's exit code and its last line of output."""
     with pytest.raises(TargetError, match=message):
         run_vectors(start=f"server {{config:{adapter}}}", vectors=["basics/echo"])

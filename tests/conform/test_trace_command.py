@@ -116,7 +116,7 @@ def test_a_state_file_of_version_0_2_resumes(monkeypatch: pytest.MonkeyPatch, tm
 
 
 def test_only_a_stable_difference_is_confirmed(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A difference that vanishes at a lower speed is none.  One that keeps changing is inconclusive."""
+    """A difference that vanishes at a lower speed is dropped. One that keeps changing is inconclusive."""
     positions = iter("abcd")
 
     def behaviour(played: Trace, speed: int) -> Finding | None:
@@ -134,7 +134,9 @@ def test_only_a_stable_difference_is_confirmed(monkeypatch: pytest.MonkeyPatch) 
     }
 
 
-def test_a_saved_restart_needs_a_command(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_saved_trace_with_a_restart_needs_the_restarts_option(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     """The command says what is missing before it connects."""
     builder, saved = TraceBuilder(), tmp_path / "restart.json"
     builder.restart()

@@ -1,4 +1,4 @@
-"""Ack floors between two messages that a consumer wants are the same floor."""
+"""Ack floors that lie between the same two messages matching a consumer's filter are equivalent."""
 
 from __future__ import annotations
 
@@ -8,24 +8,24 @@ from refjs.conform.traces.compare import Observations
 
 
 def heard(floor: int, **more: Json) -> Observations:
-    """Return what is heard where messages 2 and 5 were delivered, and the ack floor is told to be ``floor``."""
+    """Return observations in which messages 2 and 5 were delivered and the reported ack floor is ``floor``."""
     info: dict[str, Json] = {"stream_name": "S", "name": "C", "ack_floor": {"consumer_seq": 1, "stream_seq": floor}}
     deliveries: list[Json] = [{"reply": f"$JS.ACK.S.C.1.{seq}.{at}.@7.0"} for at, seq in enumerate((2, 5), 1)]
     return {"pull": deliveries, "info": [{"json": {"config": {"filter_subject": "a"}, **info, **more}}]}
 
 
-def test_the_place_between_two_deliveries_does_not_count() -> None:
-    """Floors and beginnings are equal where the consumer was sent nothing in between, and only there."""
+def test_ack_floors_between_two_filtered_deliveries_are_equal() -> None:
+    """Two ack floors or start sequences are equal only if the consumer received no message between them."""
     assert without_gaps(heard(2, reset_seq=3)) == without_gaps(heard(4, reset_seq=5))
     assert without_gaps(heard(4)) != without_gaps(heard(5))
     assert without_gaps(heard(2, reset_seq=5)) != without_gaps(heard(2, reset_seq=6))
 
 
-def test_without_a_filter_every_sequence_counts() -> None:
-    """A consumer that wants everything has its floor where it says."""
+def test_unfiltered_consumer_ack_floors_are_compared_exactly() -> None:
+    """The ack floor of a consumer without a filter must match exactly."""
     assert without_gaps(heard(2, config={})) != without_gaps(heard(4, config={}))
 
 
-def test_after_a_reset_the_place_does_not_count() -> None:
-    """A consumer that was reset may have passed over messages that are gone, with or without a filter."""
+def test_ack_floors_between_deliveries_are_equal_after_a_reset() -> None:
+    """After a reset, a consumer may have skipped deleted messages, whether or not it has a filter."""
     assert without_gaps(heard(2, config={}, reset_seq=3)) == without_gaps(heard(4, config={}, reset_seq=5))

@@ -1,4 +1,4 @@
-"""What nats-server gets wrong once it was restarted is no difference; everything else in those answers is."""
+"""Known inaccuracies of a restarted nats-server are ignored, and the rest of its responses is still compared."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ def _is_same(ours: Json, theirs: Json, *, killed: bool = True) -> bool:
         (EMPTY, {**EMPTY, "first_seq": 0}),
     ],
 )
-def test_a_killed_server_may_forget(ours: Json, theirs: Json) -> None:
-    """What it calls lost, when it stored a last message that is gone, and that it was purged does not count."""
+def test_stream_state_quirks_are_ignored_only_after_a_kill(ours: Json, theirs: Json) -> None:
+    """After a kill, the ``lost`` field, the time of a deleted last message and a forgotten purge are ignored."""
     assert _is_same({"state": ours}, {"state": theirs})
     assert not _is_same({"state": ours}, {"state": theirs}, killed=False)
 
@@ -44,20 +44,20 @@ def test_a_killed_server_may_forget(ours: Json, theirs: Json) -> None:
         (EMPTY, {**EMPTY, "first_seq": 8}),
     ],
 )
-def test_messages_count(ours: Json, theirs: Json) -> None:
-    """Which messages there are, and when they were stored, is the same after a kill."""
+def test_wrong_messages_or_timestamps_differ_even_after_a_kill(ours: Json, theirs: Json) -> None:
+    """The stored messages and their timestamps must be the same after a kill."""
     assert not _is_same({"state": ours}, {"state": theirs})
 
 
 @pytest.mark.parametrize(("created", "same"), [("@800", True), ("@250", False)])
-def test_an_old_answer_to_create_does_not_count(created: str, same: bool) -> None:  # noqa: FBT001
-    """It is known by its time: that of the restart, behind the one at which the consumer was created."""
+def test_stale_consumer_create_response_is_ignored_after_a_restart(created: str, same: bool) -> None:  # noqa: FBT001
+    """A stale response is recognised by its ``created`` time, which is that of the restart and not of the creation."""
     mine: Json = {"type": CREATED, "created": "@200", "num_pending": 1}
     theirs: Json = {"type": CREATED, "created": created, "num_pending": 3}
     assert _is_same(mine, theirs, killed=False) == same
 
 
-def test_a_mirror_may_not_have_contacted_its_origin_yet() -> None:
+def test_mirror_status_is_ignored_after_a_restart() -> None:
     """The mirror's status is accepted after a restart, but its messages are still compared."""
     ours: Observations = {"a": [{"json": {"state": {"messages": 2}, "mirror": {"active": 0, "filter_subject": "x"}}}]}
     theirs: Observations = {"a": [{"json": {"state": {"messages": 1}, "mirror": {"active": -1}}}]}

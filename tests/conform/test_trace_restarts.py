@@ -1,4 +1,4 @@
-"""Traces in which the server restarts say the same, whatever is new about a server that comes back."""
+"""Details that change whenever a server restarts do not count as differences between traces."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ from tests.support.stream_scenario import Scenario
 HOUR = 3600 * SECOND
 
 
-def test_a_server_may_have_another_name_after_each_restart() -> None:
-    """What it said under the old name is no difference: nats-server without a name takes a new one at each start."""
+def test_new_server_name_after_a_restart_is_not_a_difference() -> None:
+    """Responses under the old name still match, because an unnamed nats-server picks a new name at each start."""
     script = Scenario(storage="file")
     for _ in range(3):
         script.api("STREAM.INFO.%S")
@@ -33,8 +33,8 @@ def test_a_server_may_have_another_name_after_each_restart() -> None:
     assert compare(play_here(trace), observe(recording), 0) is None
 
 
-def test_traces_that_are_played_together_share_a_kill() -> None:
-    """Where one of them kills the server, the recording of each says so, and of a restart none does."""
+def test_kill_in_one_trace_marks_the_whole_batch_as_killed() -> None:
+    """If one trace kills the server, every recording notes the kill. After a clean restart, none does."""
     traces = [
         Trace(steps=[Restart(at=50, kill=kill), Request(at=100, subject="a")], end=150) for kill in (False, True, False)
     ]

@@ -1,4 +1,4 @@
-"""What nats-server does a little late, or says for nothing, is no difference."""
+"""Slightly late timers and spurious messages of nats-server do not count as differences."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ from tests.support.stream_scenario import PACE, Scenario
 
 FACTOR = 5
 BEAT = 392
-"""A heartbeat, in ms; each one is a ms late."""
+"""The heartbeat interval in ms. Each heartbeat is 1 ms late."""
 LATE = 900
-"""In so many ms the timers of the server lose one."""
+"""The server's timers lose 1 ms in this many ms."""
 
 
 def played(trace: Trace, release: Profile = DEFAULT) -> Recording:
-    """Return what refjs does in ``trace``."""
+    """Return the recording of ``trace`` on refjs."""
     broker = Broker(BrokerOptions(profile=release), now=EPOCH, seed=1)
     (recording,) = play(BrokerLink(broker), [trace], ["trace0"], checks=True)
     return recording
@@ -44,7 +44,7 @@ def redelivered(count: int) -> Trace:
 
 
 def beating(count: int, gap: int) -> Trace:
-    """Return a trace with a message ``gap`` ms behind the last of ``count`` heartbeats, which alone tells news."""
+    """Return a trace that publishes ``gap`` ms after the last of ``count`` heartbeats, the only one with new values."""
     script = Scenario()
     script.consumer()
     script.pull("one", body={"batch": 1})
@@ -57,7 +57,7 @@ def beating(count: int, gap: int) -> Trace:
 
 
 def is_same_where_timers_are_late(trace: Trace, late: int) -> bool:
-    """Tell whether no difference is found to a server whose timers lose a ms in ``late``."""
+    """Return whether no difference is found on a server whose timers lose 1 ms in every ``late`` ms."""
     recording = played(shifted_earlier(trace, late))
     recording.times[:] = [step.at for step in trace.steps]
     recording.ended = trace.end
@@ -65,32 +65,32 @@ def is_same_where_timers_are_late(trace: Trace, late: int) -> bool:
 
 
 @pytest.mark.parametrize(("late", "same"), [(LATE, True), (LATE // 10, False)])
-def test_redeliveries_that_fall_behind_a_little_are_no_difference(late: int, same: bool) -> None:  # noqa: FBT001
-    """Where each redelivery is late, and the next one counts from there, new messages may come before them."""
+def test_slightly_late_redeliveries_are_not_a_difference(late: int, same: bool) -> None:  # noqa: FBT001
+    """The delays of successive redeliveries add up, so new messages may overtake the redeliveries."""
     assert is_same_where_timers_are_late(redelivered(9), late) == same
 
 
 @pytest.mark.parametrize(("late", "same"), [(BEAT, True), (BEAT // 4, False)])
-def test_heartbeats_that_fall_behind_a_little_are_no_difference(late: int, same: bool) -> None:  # noqa: FBT001
-    """Where each heartbeat is late, and the next one counts from there, a message may come in place of one."""
+def test_slightly_late_heartbeats_are_not_a_difference(late: int, same: bool) -> None:  # noqa: FBT001
+    """The delays of successive heartbeats add up, so a message may arrive in place of a heartbeat."""
     assert is_same_where_timers_are_late(beating(44, 44 * BEAT // late - 2), late) == same
 
 
-def test_the_name_of_the_release_is_no_difference() -> None:
-    """Streams name the release of their server, which may be another one that does the same."""
+def test_server_version_in_stream_metadata_is_not_a_difference() -> None:
+    """Streams report the release of their server, and another release may behave the same."""
     trace = redelivered(1)
     assert find(trace, played(trace, profile("2.15.1")), FACTOR, jitter=True) is None
 
 
-def test_who_is_pinned_for_nothing_does_not_count() -> None:
-    """Only a client that a message names is pinned."""
+def test_pinned_advisory_with_an_unused_pin_id_is_ignored() -> None:
+    """A pinned advisory counts only if a delivered message carries its pin ID."""
     advisory: Json = {"type": "io.nats.jetstream.advisory.v1.consumer_group_pinned", "pinned_id": "x7"}
     known: Json = {"type": "io.nats.jetstream.advisory.v1.consumer_group_pinned", "pinned_id": "{pull}"}
     assert said({"any": [{"json": advisory}, {"json": known}]}) == {"any": [{"json": known}]}
 
 
-def test_a_message_is_removed_once() -> None:
-    """That a message was deleted counts once for each consumer; what its clients terminate counts each time."""
+def test_repeated_deleted_message_advisory_counts_once_per_consumer() -> None:
+    """An advisory about a deleted message counts once per consumer. One for a client's TERM counts each time."""
 
     def told(at: int, consumer: str, reason: str) -> Json:
         advisory = {"type": "io.nats.jetstream.advisory.v1.terminated", "stream": "%S", "consumer": consumer}
@@ -101,8 +101,8 @@ def test_a_message_is_removed_once() -> None:
     assert said({"any": heard}) == {"any": [heard[0], *heard[2:]]}
 
 
-def test_heartbeats_after_a_restart_tell_nothing() -> None:
-    """When they come depends on when the server was back, so that a change may fall before or behind one."""
+def test_heartbeats_are_ignored_in_traces_with_restarts() -> None:
+    """Heartbeat times depend on when the server came back, so a change may fall before or after a heartbeat."""
     heard: Observations = {
         "d": [{"headers": f"NATS/1.0 100 Idle Heartbeat\r\nNats-Last-Consumer: {last}\r\n\r\n"} for last in (4, 0)]
     }

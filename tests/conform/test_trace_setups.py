@@ -46,7 +46,7 @@ def code(trace: TraceBuilder, lane: str) -> Json:
 
 
 @pytest.mark.req("CON-CFG-016")
-def test_a_default_from_the_stream_is_refused_if_it_exceeds_the_accounts_max_ack_pending() -> None:
+def test_stream_default_above_account_max_ack_pending_is_refused() -> None:
     """The account's limit lowers only the server's default."""
     trace = configured(Setup(accounts=(Account(name="A", limits=Limits(max_ack_pending=1)),)))
     trace.create(consumer_limits={"max_ack_pending": 2})
@@ -55,7 +55,7 @@ def test_a_default_from_the_stream_is_refused_if_it_exceeds_the_accounts_max_ack
 
 
 @pytest.mark.req("PRO-PRM-001")
-def test_a_further_client_logs_in_as_its_own_user() -> None:
+def test_extra_client_in_a_trace_logs_in_as_its_own_user() -> None:
     """The permissions apply to that client alone, and survive saving the trace."""
     trace = configured(Setup(accounts=(Account(name="A", users=(User(client="a", deny_publish=("%.a",)),)),)))
     heard = trace.subscribe("%.>")
@@ -82,7 +82,7 @@ def test_each_account_has_its_own_connection() -> None:
     assert body_of(lanes[usage][0])["streams"] == 1
 
 
-def test_a_trace_file_names_only_its_own_accounts() -> None:
+def test_trace_with_an_unknown_account_is_refused() -> None:
     """A step in an unknown account is refused when the file is read."""
     trace = configured(TWO)
     trace.account = "C"
@@ -92,7 +92,7 @@ def test_a_trace_file_names_only_its_own_accounts() -> None:
 
 
 @pytest.mark.req("CFG-JS-003")
-def test_the_order_of_account_limits() -> None:
+def test_account_limits_are_checked_in_order() -> None:
     """The consumer limit comes before the sizes, and the sizes are checked even for a missing stream."""
     limits = Limits(max_consumers=1, max_memory=100, max_bytes_required=True)
     trace = configured(Setup(accounts=(Account(name="A", limits=limits),)))
@@ -107,7 +107,7 @@ def test_the_order_of_account_limits() -> None:
 
 
 @pytest.mark.req("STR-SRC-002", "STR-SRC-004")
-def test_a_source_allows_partly_overlapping_filters_and_drops_headers_by_prefix() -> None:
+def test_source_allows_overlapping_filters_and_drops_expected_headers() -> None:
     """Only a mirror refuses the filters, and no header whose name starts with ``Nats-Expected-`` is copied."""
     trace = TraceBuilder()
     trace.create()
@@ -121,7 +121,7 @@ def test_a_source_allows_partly_overlapping_filters_and_drops_headers_by_prefix(
     assert (code(trace, mirror), "Note: 2" in copy, "Nats-Expected" in copy) == (10152, True, False)
 
 
-def test_traces_share_only_the_restarts_that_they_ask_for(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_only_traces_with_compatible_restarts_are_batched(monkeypatch: pytest.MonkeyPatch) -> None:
     """A clean shutdown never becomes a kill, and a trace never gets the settings of another trace."""
     batches: list[list[str]] = []
 
@@ -142,7 +142,7 @@ def test_traces_share_only_the_restarts_that_they_ask_for(monkeypatch: pytest.Mo
 
 
 @pytest.mark.parametrize("needs_key", [False, True])
-def test_shrinking_keeps_all_set_ups_or_none(*, needs_key: bool) -> None:
+def test_shrinking_keeps_all_config_changes_or_none(*, needs_key: bool) -> None:
     """A server would lose its streams if only the set-up with ``prev_key`` were removed."""
     trace = configured(Setup(key="old"))
     trace.restart(setup=Setup(key="new", prev_key="old"))
@@ -164,7 +164,7 @@ def test_shrinking_keeps_all_set_ups_or_none(*, needs_key: bool) -> None:
 
 
 @pytest.mark.long
-def test_a_server_without_a_configuration_file_is_not_failed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_cases_needing_a_config_file_are_skipped_without_one(monkeypatch: pytest.MonkeyPatch) -> None:
     """The search reports each kind of set-up as not tried, and finds nothing."""
     cases = [next(accounts.cases())]
     cases += [next(case for case in stores.cases() if kind in case.name) for kind in ("/aes/", "/upgrade/")]
@@ -183,7 +183,7 @@ def test_a_server_without_a_configuration_file_is_not_failed(monkeypatch: pytest
 
 
 @pytest.mark.slow
-def test_an_adapter_may_decline_or_drop_the_settings(tmp_path: Path) -> None:
+def test_adapter_that_declines_or_drops_settings_is_detected(tmp_path: Path) -> None:
     """Declined settings and ignored accounts are obstacles, and the server runs again after each."""
     adapter = tmp_path / "adapter.py"
     adapter.write_text(
@@ -197,7 +197,7 @@ def test_an_adapter_may_decline_or_drop_the_settings(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_server_that_ignores_an_earlier_store_is_found(tmp_path: Path) -> None:
+def test_data_loss_on_upgrade_is_detected(tmp_path: Path) -> None:
     """The earlier program stores elsewhere, so the upgrade loses everything. The cases with accounts pass."""
     earlier = tmp_path / "earlier.sh"
     earlier.write_text(f'sed "s|/store|/elsewhere|" "$5" > "$5.old"\nexec {SERVE} -c "$5.old"\n')

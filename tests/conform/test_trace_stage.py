@@ -1,4 +1,4 @@
-"""What is played on a stage is removed from the server, also where it is ended before its time."""
+"""The streams that traces create are removed from the server, even if the traces are stopped early."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from refjs.types.units import HOUR
 from tests.support.stream_scenario import Scenario
 
 
-def test_clearing_removes_the_streams_of_traces_that_are_still_played() -> None:
-    """A hunt ends while traces are under way: what they have created must not stay on the server."""
+def test_clearing_removes_the_streams_of_unfinished_traces() -> None:
+    """A hunt ends while traces are still running, and their streams must not stay on the server."""
     broker = Broker(BrokerOptions(), now=EPOCH, seed=1)
     assert broker.jetstream is not None
     streams = broker.jetstream.streams["$G"].hosts

@@ -1,4 +1,4 @@
-"""Vector files: all of ours fit the published schema, and a misfit is named in one sentence."""
+"""All built-in vector files fit the published schema, and an invalid file gets a clear error."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ GOOD: dict[str, Any] = {
 }
 
 
-def test_the_schema_is_a_schema() -> None:
+def test_published_schema_is_valid_json_schema() -> None:
     """The published schema itself is valid JSON Schema."""
     jsonschema.Draft202012Validator.check_schema(SCHEMA)
 
@@ -37,20 +37,20 @@ def test_a_shipped_vector_fits_the_schema(path: Path) -> None:
 
 
 def test_ids_are_unique_and_name_rules_of_the_catalogue() -> None:
-    """No two vectors share an id, and every requirement they name stands in the catalogue."""
+    """No two vectors share an ID, and every requirement that they cite is in the catalogue."""
     rules = catalogue.load(catalogue.find(Path(__file__).parent))
     named = {rule for entry in corpus.read() for rule in entry.vector.requirements}
     assert sorted(named - set(rules)) == []
 
 
 @pytest.mark.parametrize("path", PATHS, ids=lambda path: f"{path.parent.name}/{path.stem}")
-def test_a_vector_subscribes_to_nothing_of_others(path: Path) -> None:
-    """What is refused concerns others, too: behind ``SUB >.a`` nats-server takes it that all is listened to."""
+def test_no_vector_subscribes_to_a_leading_full_wildcard(path: Path) -> None:
+    """After the invalid ``SUB >.a``, nats-server assumes interest in every subject, which affects other clients."""
     lines = json.loads(path.read_text(encoding="utf-8"))["steps"]
     assert not [line for line in lines if "SUB >." in str(line.get("text"))]
 
 
-def test_records_have_the_members_of_the_schema() -> None:
+def test_vector_classes_have_the_same_fields_as_the_schema() -> None:
     """The records that vectors are read into have exactly the members that the schema lists."""
     definitions: Any = SCHEMA["$defs"]
     for name, record in STEPS.items():
@@ -107,24 +107,24 @@ MISFITS = [
 
 
 @pytest.mark.parametrize(("change", "complaint"), MISFITS, ids=lambda value: str(value)[:40])
-def test_a_misfit_is_named_with_its_place(change: dict[str, Any], complaint: str) -> None:
-    """A vector that does not fit is refused with a sentence that names the place."""
+def test_invalid_vector_error_gives_the_json_path(change: dict[str, Any], complaint: str) -> None:
+    """An invalid vector is refused with an error that gives the location of the problem."""
     with pytest.raises(PatternError) as refused:
         parse(json.dumps({**GOOD, **change}).encode())
     assert complaint in str(refused.value)
 
 
 @pytest.mark.parametrize("text", [b"{", b"\xff", b""], ids=repr)
-def test_what_is_no_json_is_refused_by_name(tmp_path: Path, text: bytes) -> None:
-    """A file that is no JSON is refused with its name."""
+def test_invalid_json_error_names_the_file(tmp_path: Path, text: bytes) -> None:
+    """A file that is not valid JSON is refused with an error that names it."""
     path = tmp_path / "broken.json"
     path.write_bytes(text)
     with pytest.raises(VectorError, match=r"broken\.json"):
         load(path)
 
 
-def test_a_vector_is_the_same_however_it_is_saved(tmp_path: Path) -> None:
-    """The encoding, the line ends and blank lines of a vector file are of no consequence."""
+def test_vector_loads_with_any_encoding_and_line_endings(tmp_path: Path) -> None:
+    """The encoding, line endings and blank lines of a vector file do not matter."""
     vector = {**GOOD, "title": "A duplicate is answered as such, s\u2019il vous pla\u00eet"}
     path = tmp_path / "v.json"
     for name, data in ways_to_save(json.dumps(vector, indent=1, ensure_ascii=False) + "\n"):
@@ -133,16 +133,16 @@ def test_a_vector_is_the_same_however_it_is_saved(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("number", ["NaN", "-Infinity", "1e999"])
-def test_numbers_that_json_has_not_are_refused(tmp_path: Path, number: str) -> None:
-    """What Python writes for a number that is none stands in no other language's JSON."""
+def test_nan_and_infinity_are_refused(tmp_path: Path, number: str) -> None:
+    """Python accepts non-finite numbers in JSON, but other languages do not."""
     path = tmp_path / "nan.json"
     path.write_text(json.dumps({**GOOD, "notes": 1}).replace("1}", f"{number}}}"))
     with pytest.raises(VectorError, match=f"nan\\.json: invalid JSON: {number} is not a finite number"):
         load(path)
 
 
-def test_values_too_deep_within_each_other_are_refused(tmp_path: Path) -> None:
-    """Nesting that no reader follows is refused in a sentence."""
+def test_deeply_nested_json_is_refused(tmp_path: Path) -> None:
+    """JSON that is nested more than 100 levels deep is refused with a clear error."""
     path = tmp_path / "deep.json"
     path.write_text("[" * 100_000)
     with pytest.raises(VectorError, match=r"deep\.json: the JSON is nested more than 100 levels deep"):
@@ -158,7 +158,7 @@ def test_values_too_deep_within_each_other_are_refused(tmp_path: Path) -> None:
     ],
     ids=["digits", "duplicate key", "nesting"],
 )
-def test_json_that_readers_disagree_about_is_refused(tmp_path: Path, text: str, complaint: str) -> None:
+def test_huge_numbers_duplicate_keys_and_deep_nesting_are_refused(tmp_path: Path, text: str, complaint: str) -> None:
     """Huge numbers, duplicate keys and deep nesting are refused in one sentence."""
     path = tmp_path / "odd.json"
     path.write_text(text)
@@ -175,12 +175,12 @@ def test_a_huge_file_is_refused(tmp_path: Path) -> None:
         load(path)
 
 
-def test_a_short_title_in_another_script_is_accepted() -> None:
+def test_short_japanese_title_is_accepted() -> None:
     """Four Japanese characters are a whole title."""
     assert parse(json.dumps({**GOOD, "title": "重複排除"}).encode()).title == "重複排除"
 
 
-def test_a_missing_file_is_refused_by_name(tmp_path: Path) -> None:
-    """A file that is not there is refused with its name."""
+def test_missing_file_error_names_the_file(tmp_path: Path) -> None:
+    """A missing file is refused with an error that names it."""
     with pytest.raises(VectorError, match=r"nowhere\.json: cannot be read"):
         load(tmp_path / "nowhere.json")

@@ -1,6 +1,6 @@
-"""Something that greets clients as a NATS server does and ends when one asks for ``$JS.API.INFO``.
+"""A fake server that sends INFO like a NATS server and crashes on a request to ``$JS.API.INFO``.
 
-Where it is told a folder for its store it does not start on it again after that.
+If it is given a store directory, it refuses to start on that directory after a crash.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ _INFO = b'INFO {"server_id":"E","server_name":"E","version":"0.0.1","max_payload
 
 
 class _Client(socketserver.StreamRequestHandler):
-    """One connection: PING is answered, and nothing else."""
+    """A connection that responds only to PING."""
 
     def handle(self) -> None:
         self.wfile.write(_INFO)

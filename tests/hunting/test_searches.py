@@ -1,4 +1,4 @@
-"""A search over sockets: it finds the one rule that a server breaks, and nothing on a sound one."""
+"""A search over sockets finds the one rule that a server breaks, and finds nothing on a correct server."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ _SERVE = "serve -js -a 127.0.0.1 -p {port} -sd {store}"
 
 
 def _causes(command: str) -> list[Cause]:
-    """Return what comes of the cases about purges on the server that ``command`` runs."""
+    """Return the causes that the purge cases find on the server that ``command`` starts."""
     chosen = [each for each in cases() if 'purge={"keep":1}' in each.name and need_of(each.trace) is Need.NOTHING]
     found = Causes()
     with OwnedServer(command) as server:
@@ -37,14 +37,14 @@ def _causes(command: str) -> list[Cause]:
     return list(found)
 
 
-def test_a_sound_server_has_no_cause() -> None:
-    """refjs over TCP does what it does in virtual time."""
+def test_search_finds_nothing_on_a_correct_server() -> None:
+    """refjs behaves the same over TCP as in virtual time."""
     assert _causes(f"{sys.executable} -m refjs {_SERVE}") == []
 
 
 @pytest.mark.long
-def test_a_broken_rule_is_found_behind_what_breaks_it() -> None:
-    """A purge that keeps one message too many is told as a purge, in a few steps."""
+def test_injected_purge_bug_is_found_and_shrunk() -> None:
+    """A purge that keeps one message too many is reported as a purge bug, with a few steps."""
     number = next(number for number, rule in enumerate(BROKEN) if "to_remove[: max(" in rule.sound)
     causes = _causes(f"{sys.executable} -m tests.hunting.broken_server {number} {_SERVE}")
     assert causes
@@ -53,8 +53,8 @@ def test_a_broken_rule_is_found_behind_what_breaks_it() -> None:
         assert len(cause.finding.trace.steps) <= 6
 
 
-def test_what_came_late_may_tell_of_something_else() -> None:
-    """An answer that a busy machine kept back for seconds says nothing; one that did not come at all does."""
+def test_reply_delayed_past_a_timer_is_inconclusive() -> None:
+    """A reply that a busy machine delayed for seconds proves nothing, but a missing reply is still a difference."""
     answer = MsgReceived(b"_INBOX.1", b"1", b"", 0, b"{}")
     lanes = {"soon": [Heard(SECOND, answer)], "later": [Heard(3 * SECOND, answer)], "late": [Heard(6 * SECOND, answer)]}
     recording = Recording(prefix="", lanes=lanes)
@@ -68,8 +68,8 @@ def test_what_came_late_may_tell_of_something_else() -> None:
 
 
 @pytest.mark.long
-def test_what_differs_while_the_machine_is_busy_is_played_again() -> None:
-    """Its steps were late, so that it tells nothing; the only case that shows a fault is not lost by that."""
+def test_trace_delayed_by_a_busy_machine_is_replayed() -> None:
+    """A run with late steps is inconclusive. It is repeated, so the only case that shows a bug is not lost."""
     number = next(number for number, rule in enumerate(BROKEN) if rule.sound.startswith("self.window.window ="))
     case = next(each for each in expiry.cases() if each.name.startswith("expiry/duplicates/update/"))
     with OwnedServer(f"{sys.executable} -m tests.hunting.broken_server {number} {_SERVE}") as server:
@@ -86,8 +86,8 @@ def test_what_differs_while_the_machine_is_busy_is_played_again() -> None:
     assert not finding.inconclusive
 
 
-def test_traces_with_timers_begin_a_few_at_a_time() -> None:
-    """More begin only when some have been on time."""
+def test_timed_traces_start_with_limited_concurrency() -> None:
+    """More traces start only after some have run on time."""
     case = next(iter(expiry.cases()))
     with OwnedServer(f"{sys.executable} -m refjs {_SERVE}") as server:
         comparison, begun = Target(server.url).comparison(Need.TIME), 0
@@ -101,8 +101,8 @@ def test_traces_with_timers_begin_a_few_at_a_time() -> None:
     assert 0 < begun < InTime.at_once // 10
 
 
-def test_what_ends_a_server_is_told_by_its_last_steps() -> None:
-    """The faulty one here ends when it is asked for ``$JS.API.INFO``."""
+def test_crashing_trace_is_shrunk_to_the_fatal_request() -> None:
+    """The faulty server crashes on a request to ``$JS.API.INFO``, and only that step remains."""
     steps = [
         Request(at=at, lane=f"l{at}", subject=f"$JS.API.{what}") for at, what in enumerate(("STREAM.NAMES", "INFO"))
     ]
@@ -112,7 +112,7 @@ def test_what_ends_a_server_is_told_by_its_last_steps() -> None:
     assert [step.subject for step in found.steps if isinstance(step, Request)] == ["$JS.API.INFO"]
 
 
-def test_a_trace_that_crashes_a_server_loses_its_needless_steps_and_fields() -> None:
+def test_crashing_trace_is_shrunk_to_minimal_steps_and_fields() -> None:
     """The hunt skips only the traces that have all features of the result, so each extra one costs another crash."""
     info = Request(at=5_000, lane="a", subject="$JS.API.INFO", json={"a": 1})
     steps: list[Step] = [Request(at=0, subject="a"), Restart(at=1), info]
@@ -122,7 +122,7 @@ def test_a_trace_that_crashes_a_server_loses_its_needless_steps_and_fields() -> 
     assert [(step.subject, step.json) for step in found.steps] == [("$JS.API.INFO", {})]
 
 
-def test_two_traces_with_the_same_crash_are_shrunk_in_the_background_and_reported_once() -> None:
+def test_duplicate_crashes_are_shrunk_in_background_and_reported_once() -> None:
     """The second trace has all features of the first one's shrunk form."""
     steps = [Request(at=0, subject="a"), Request(at=1, lane="a", subject="$JS.API.INFO")]
     trace, reported = Trace(steps=steps, end=9), list[Trace]()
@@ -137,8 +137,8 @@ def test_two_traces_with_the_same_crash_are_shrunk_in_the_background_and_reporte
     assert [[step.subject for step in each.steps] for each in reported] == [["$JS.API.INFO"]]
 
 
-def test_what_ends_a_server_is_found_behind_a_restart_and_on_a_damaged_store() -> None:
-    """A trace may restart the server itself, and the server may not come back on what it has stored."""
+def test_crash_is_found_after_a_restart_and_with_a_damaged_store() -> None:
+    """A trace may restart the server itself, and the server may fail to start on the data that it stored."""
     steps: list[Step] = [Restart(at=0, takes=1, kill=True), Request(at=1, lane="a", subject="$JS.API.INFO")]
     with OwnedServer(f"{sys.executable} -m tests.hunting.ending_server {{port}} {{store}}") as server:
         found = find_fatal(server, [Trace(steps=steps, end=9), Trace(steps=steps[:1], end=9)], lambda: False)
