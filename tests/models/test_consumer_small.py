@@ -1,4 +1,4 @@
-"""The shipped consumer, every state of it in small scopes, and brokers that the same exploration must find out."""
+"""Model checking of the production consumer in small scopes, and of mutants that it must detect."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ import pytest
 from refjs.models.consumer_small import LARGE_SCOPES, MUTANTS, PROPERTY_IDS, SCOPES, ConsumerModel, Scope
 from refjs.models.explorer import Exploration, explore
 
-# States, transitions, depth.  A change here means that the transition functions changed: look before updating.
+# States, transitions and depth. A change means that the transition functions changed, so review it before updating.
 EXPECTED: Final = {
     "explicit": (1_382, 5_150, 10),
     "room": (1_317, 4_830, 9),
@@ -32,7 +32,7 @@ def seen(scope: Scope) -> Exploration:
 @pytest.mark.parametrize("scope", SCOPES, ids=lambda scope: scope.name.partition(":")[0])
 @pytest.mark.long
 def test_no_reachable_state_loses_a_message(scope: Scope) -> None:
-    """In every reachable state of a scope each property of consumers holds, and there are exactly so many states."""
+    """Every consumer property holds in every reachable state of a scope, and the number of states is as expected."""
     expected = EXPECTED[scope.name.partition(":")[0]]
     assert seen(scope) == Exploration(*expected, complete=True, violation=None)
 
@@ -46,8 +46,8 @@ def test_no_state_of_a_large_scope_loses_a_message(scope: Scope) -> None:
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
-def test_a_broker_that_loses_a_message_is_found_out(mutant: Scope) -> None:
-    """A broker that settles, or gives up, what was merely not acknowledged in time breaks C4 in three steps."""
+def test_mutant_that_drops_an_unacked_message_is_detected(mutant: Scope) -> None:
+    """A broker that acks or abandons a message only because its ack wait expired violates C4 in three steps."""
     violation = seen(mutant).violation
     assert violation is not None
     assert violation.property_id == "C4"
@@ -58,6 +58,6 @@ def test_a_broker_that_loses_a_message_is_found_out(mutant: Scope) -> None:
     )
 
 
-def test_the_scopes_claim_properties_of_consumers() -> None:
-    """Every property that is judged here is one of consumers or retention."""
+def test_model_checks_only_consumer_and_retention_properties() -> None:
+    """Every property that this model checks is a consumer or retention property."""
     assert {name[0] for name in PROPERTY_IDS} == {"C", "W"}

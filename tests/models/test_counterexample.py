@@ -1,4 +1,4 @@
-"""Counterexamples as plans: what an exploration finds wrong, simulated servers do wrong, too."""
+"""The model checker's counterexamples become plans that show the same violation in the simulator."""
 
 from __future__ import annotations
 
@@ -25,19 +25,19 @@ def found(scope: Scope) -> Violation:
 
 
 def broken(plan: str) -> set[str]:
-    """Return the properties that do not hold when simulated servers follow a plan."""
+    """Return the properties that are violated when simulated servers follow a plan."""
     outcome = run(scenario_named("raft_steps"), 1, parse_plan(plan))
     return {verdict.property_id for verdict in outcome.result.verdicts if not verdict.ok}
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.scope.name)
-def test_simulated_servers_break_the_same_property(mutant: Mutant) -> None:
-    """Servers that break a rule take the steps of its counterexample, and the judges find what the explorer found."""
+def test_counterexample_violates_the_same_property_in_the_simulator(mutant: Mutant) -> None:
+    """When servers with the bug replay the counterexample, the checkers find what the model checker found."""
     assert mutant.property_id in broken(plan_of(mutant.scope, found(mutant.scope)))
 
 
-def test_servers_that_keep_the_rule_do_not_come_to_it() -> None:
-    """With the fault mended the same steps break nothing, or are not possible any more, which is said in a sentence."""
+def test_counterexample_does_not_reproduce_on_correct_servers() -> None:
+    """Without the bug, the same steps either violate nothing or are refused as impossible with a clear error."""
     double_vote, early_ack = MUTANTS[0].scope, MUTANTS[2].scope
     kept = [plan_of(replace(scope, rules=Scope("").rules), found(scope)) for scope in (double_vote, early_ack)]
 
@@ -46,8 +46,8 @@ def test_servers_that_keep_the_rule_do_not_come_to_it() -> None:
         broken(kept[1])
 
 
-def test_disks_take_their_time_where_they_did_in_the_exploration() -> None:
-    """A scope's slow disks, pre-votes, small batches and first members are in its plan."""
+def test_plan_carries_the_settings_of_its_scope() -> None:
+    """The plan includes the scope's slow disks, pre-votes, small batches and initial members."""
     scope = Scope("", terms_max=1, slow_sync=True, prevote=True, batch=1, members="ab", log_max=1)
     violation = Violation("R1", ("a campaigns", "a has synced its disk", "a restarts", "a loses power"))
     plan = plan_of(scope, violation)
@@ -62,8 +62,8 @@ def test_disks_take_their_time_where_they_did_in_the_exploration() -> None:
     assert broken(plan) == set()
 
 
-def test_what_no_simulated_steps_are_judged_by_has_no_plan() -> None:
-    """Whether a group comes back is not seen in the steps that lead there."""
+def test_liveness_violation_has_no_plan() -> None:
+    """The steps that lead to a state do not show whether the group can recover from it."""
     assert plan_of(Scope(""), Violation("L1", ("a campaigns",))) == ""
 
 
@@ -75,10 +75,10 @@ def test_what_no_simulated_steps_are_judged_by_has_no_plan() -> None:
         ("all break the_rules", "unknown Raft rule 'the_rules'; the rules are vote_before_sync, "),
     ],
 )
-def test_a_wrong_step_gets_one_sentence(
+def test_invalid_or_missing_raft_steps_get_a_clear_error(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], event: str, said: str
 ) -> None:
-    """A plan with a step that there is not is refused, and so is one without any."""
+    """A plan with an unknown step is refused, and so is a run without any steps."""
     path = tmp_path / "plan.yaml"
     path.write_text(
         f"scenario: raft_steps\nclients:\n- {{at_ms: 1, do: step, event: {event}}}\nheal_ms: 1\nend_ms: 9\n"
@@ -90,8 +90,10 @@ def test_a_wrong_step_gets_one_sentence(
     assert "generate one with `refjs models --plans FOLDER`" in capsys.readouterr().err
 
 
-def test_a_folder_that_cannot_be_is_refused_at_once(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Nothing is explored where the plans could not be written."""
+def test_unusable_plans_directory_is_refused_before_exploring(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """Nothing is explored if the plans could not be written."""
     (tmp_path / "file").touch()
 
     assert main(["models", "--plans", str(tmp_path / "file")]) == 2

@@ -1,4 +1,4 @@
-"""The command explores each scope by the model that it is of."""
+"""The command explores each scope with the model that the scope belongs to."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ FIRST = {type(scope): (scope, property_id) for scope, property_id in reversed(MU
 
 
 @pytest.mark.parametrize(("scope", "property_id"), FIRST.values(), ids=lambda each: type(each).__module__)
-def test_the_command_finds_what_a_broken_rule_breaks(scope: EveryScope, property_id: str) -> None:
-    """The first mutant of each model breaks the property that it should, and its row says so."""
+def test_each_model_detects_its_first_mutant(scope: EveryScope, property_id: str) -> None:
+    """The first mutant of each model violates the expected property, and its row reports that."""
     row = explore_scope(scope, property_id)
     assert row.as_expected
     assert row.violation is not None
@@ -31,10 +31,10 @@ def test_the_command_finds_what_a_broken_rule_breaks(scope: EveryScope, property
         ("R1", 1, "FAILED: 1 of 2 had an unexpected result: members, two voters change at once"),
     ],
 )
-def test_the_command_ends_with_its_verdict(
+def test_last_output_line_matches_the_exit_code(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str], expected: str, code: int, verdict: str
 ) -> None:
-    """The last line says what the exit code says, and names what is not as expected."""
+    """The last line agrees with the exit code, and names each scope with an unexpected result."""
     monkeypatch.setattr(command, "SCOPES", membership_small.SCOPES)
     monkeypatch.setattr(command, "MUTANTS", [(membership_small.MUTANTS[0], expected)])
 
@@ -54,7 +54,7 @@ def test_a_long_run_reports_its_progress(monkeypatch: pytest.MonkeyPatch, capsys
     assert re.match(r"refjs models: 0 of 1 explorations finished \(0:\d\d\)\n", printed.err)
 
 
-def test_rows_are_told_apart() -> None:
+def test_scope_and_mutant_titles_are_unique() -> None:
     """No two scopes or mutants have the same title."""
     titles = [title(scope) for scope in (*SCOPES, *LARGE_SCOPES, *(scope for scope, _ in MUTANTS))]
     assert len(set(titles)) == len(titles)

@@ -1,4 +1,4 @@
-"""The explorer sees everything, once, and finds the shortest way."""
+"""The explorer visits every state once and finds the shortest path to a violation."""
 
 from __future__ import annotations
 
@@ -33,12 +33,12 @@ class Jugs(Model[tuple[int, int]]):
 
 
 def test_every_state_is_seen_once() -> None:
-    """Of the 24 fillings of two jugs the 16 are seen in which one of them is full or empty."""
+    """The explorer reaches the 16 of 24 states in which one of the two jugs is full or empty."""
     seen = explore(Jugs(-1), states_max=1_000)
     assert (seen.states, seen.complete, seen.violation) == (16, True, None)
 
 
-def test_the_way_to_a_violation_is_a_shortest_one() -> None:
+def test_path_to_a_violation_is_the_shortest() -> None:
     """Four litres are measured in six steps, and each step begins where the one before it ends."""
     violation = explore(Jugs(4), states_max=1_000).violation
     assert violation is not None
@@ -48,12 +48,12 @@ def test_the_way_to_a_violation_is_a_shortest_one() -> None:
     assert str(violation).startswith("measured does not hold after 6 steps:")
 
 
-def test_a_violation_at_the_start_needs_no_step() -> None:
-    """An initial state that breaks a property is found, with an empty way."""
+def test_violation_in_the_initial_state_has_an_empty_path() -> None:
+    """An initial state that violates a property is reported with an empty path."""
     assert explore(Jugs(0), states_max=1_000).violation == Violation("measured", ())
 
 
-def test_the_bound_ends_an_exploration() -> None:
+def test_exploration_stops_incomplete_at_the_state_limit() -> None:
     """An exploration that was cut short does not claim to be complete."""
     seen = explore(Jugs(-1), states_max=4)
     assert not seen.complete

@@ -14,7 +14,7 @@ from refjs.models.metadata_small import LARGE_SCOPES, MUTANTS, SCOPES, MetadataM
     [*SCOPES, *(pytest.param(each, marks=pytest.mark.slow) for each in LARGE_SCOPES)],
     ids=lambda each: each.name,
 )
-def test_changes_of_servers_lose_nothing_and_end(scope: Scope) -> None:
+def test_moving_a_stream_between_servers_is_safe_and_terminates(scope: Scope) -> None:
     """The search is complete, and no state violates a property."""
     seen = explore(MetadataModel(scope), states_max=5_000_000)
     assert (seen.complete, seen.violation) == (True, None)

@@ -1,4 +1,4 @@
-"""After any faults of a small scope a group comes back, and what keeps one from that is found."""
+"""A Raft group recovers from all faults of a small scope, and bugs that prevent recovery are detected."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ NAMES = [ServerId(name) for name in "abc"]
 @pytest.mark.req("CLU-PUB-004", "CLU-REC-001")
 @pytest.mark.parametrize("scope", RECOVERIES, ids=lambda scope: scope.name.partition(":")[0])
 @pytest.mark.long
-def test_a_group_comes_back_from_every_state(scope: Scope) -> None:
-    """Whatever has happened, there is a leader again, every member has its log, and every member has its vote."""
+def test_group_recovers_from_every_reachable_state(scope: Scope) -> None:
+    """From any state, the group elects a leader, and every member gets the leader's log and can vote again."""
     found = explore(RaftModel(scope), states_max=1_000_000)
     assert (found.complete, found.violation) == (True, None)
 
 
-def test_a_group_without_a_majority_does_not_come_back() -> None:
-    """With two of three servers gone there is no leader; with one of them there is."""
+def test_group_recovers_only_with_a_majority() -> None:
+    """No leader is elected if two of three servers are gone, but one is if only one server is gone."""
     servers = [_started(name) for name in NAMES]
     assert Recovery(NAMES, absent=(1, 2)).fault(servers) == "L1"
     assert Recovery(NAMES, absent=(1,)).fault(servers) == ""
@@ -43,8 +43,8 @@ def _started(name: ServerId) -> Server:
 
 
 @pytest.mark.long
-def test_a_server_that_takes_its_youth_for_a_loss_keeps_the_group_from_coming_back() -> None:
-    """One log is damaged, another server has heard of nothing yet and believes it lost its disk: neither votes."""
+def test_new_server_mistaken_for_a_lost_disk_blocks_recovery() -> None:
+    """One server has a damaged log, and another is new but believes that it lost its disk, so neither votes."""
     loss = next(scope for scope in RECOVERIES if scope.damage)
     violation = explore(RaftModel(replace(loss, is_new_group=False)), states_max=1_000_000).violation
     assert violation is not None

@@ -1,4 +1,4 @@
-"""The shipped Raft, every state of it in small scopes, and mutants that the same exploration must find."""
+"""Model checking of the production Raft code in small scopes, and of mutants that it must detect."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from refjs.models.raft_small import PROPERTY_IDS, Description, RaftModel, Scope
 from refjs.raft.config import RaftRules
 from sim.mutants.patch import applied, load
 
-# States, transitions, depth.  A change here means that the transition functions changed: look before updating.
+# States, transitions and depth. A change means that the transition functions changed, so review it before updating.
 EXPECTED: Final = {
     "log": (119_239, 753_808, 27),
     "crash": (216_121, 1_377_832, 24),
@@ -49,7 +49,7 @@ SNAPSHOT_FAULTS: Final = (
     ("applied moves back after a snapshot", "snapshots", "CHECK"),
     ("an old snapshot replaces a newer log", "late snapshots", "CHECK"),
 )
-"""Faults seeded in the core, where they show, and what they break."""
+"""Bugs injected into the core, each with the scope that shows it and the property that it violates."""
 STEPS: Final = {
     "double": 4,
     "vote told": 5,
@@ -67,15 +67,15 @@ def seen(scope: Scope) -> Exploration:
 
 @pytest.mark.parametrize("scope", SCOPES, ids=lambda scope: scope.name.partition(":")[0])
 @pytest.mark.long
-def test_no_reachable_state_breaks_a_promise(scope: Scope) -> None:
-    """In every reachable state of a scope every property of Raft holds, and there are exactly so many of them."""
+def test_raft_properties_hold_in_every_reachable_state(scope: Scope) -> None:
+    """Every Raft property holds in every reachable state of a scope, and the number of states is as expected."""
     expected = EXPECTED[scope.name.partition(":")[0]]
     assert seen(scope) == Exploration(*expected, complete=True, violation=None)
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.scope.name)
-def test_a_broken_rule_is_found_by_the_shortest_way(mutant: Mutant) -> None:
-    """Each deviation from Raft breaks the property it should, after the least number of steps."""
+def test_each_mutant_is_detected_by_a_shortest_counterexample(mutant: Mutant) -> None:
+    """Each deviation from Raft violates the expected property after the smallest possible number of steps."""
     violation = seen(mutant.scope).violation
     assert violation is not None
     assert violation.property_id == mutant.property_id
@@ -85,8 +85,8 @@ def test_a_broken_rule_is_found_by_the_shortest_way(mutant: Mutant) -> None:
 @pytest.mark.req("CLU-REC-001")
 @pytest.mark.parametrize(("name", "where", "property_id"), SNAPSHOT_FAULTS)
 @pytest.mark.long
-def test_a_snapshot_that_is_taken_wrongly_is_found(name: str, where: str, property_id: str) -> None:
-    """A snapshot that is incomplete, or undoes what came after it, breaks a property after some steps."""
+def test_snapshot_mutants_are_detected(name: str, where: str, property_id: str) -> None:
+    """A snapshot that is incomplete, or that undoes later entries, violates a property."""
     scope = next(scope for scope in SCOPES if scope.name.startswith(f"{where}:"))
     with applied(next(mutant for mutant in load() if name in {mutant.patch.name, mutant.patch.alias})):
         violation = seen(scope).violation
@@ -95,8 +95,8 @@ def test_a_snapshot_that_is_taken_wrongly_is_found(name: str, where: str, proper
     assert any("compacts its log" in step for step in violation.steps)
 
 
-def test_a_torn_tail_that_stays_is_found(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Where a disk does not cut what a power failure has torn, what is written behind it is lost."""
+def test_failure_to_truncate_a_torn_log_tail_is_detected(monkeypatch: pytest.MonkeyPatch) -> None:
+    """If a write that a power failure tore is not truncated, the entries written after it are lost."""
     monkeypatch.setattr(Drive, "truncate", lambda *_: None)
     store = next(scope for scope in SCOPES if scope.name.startswith("store:"))
     violation = seen(store).violation
@@ -104,16 +104,16 @@ def test_a_torn_tail_that_stays_is_found(monkeypatch: pytest.MonkeyPatch) -> Non
     assert "a power failure must not corrupt the log" in violation.steps[-1]
 
 
-def test_an_entry_that_counts_before_a_majority_has_it_is_found() -> None:
-    """Where syncs take time, an entry that is acknowledged too early is committed without a majority that keeps it."""
+def test_ack_before_sync_is_detected_with_slow_disks() -> None:
+    """If syncs take time, an entry that is acknowledged too early is committed before a majority has it on disk."""
     disk = next(scope for scope in SCOPES if scope.slow_sync)
     violation = seen(replace(disk, rules=RaftRules(ack_before_sync=True))).violation
     assert violation is not None
     assert violation.property_id == "R8"
 
 
-def test_a_trace_reads_as_a_story() -> None:
-    """The shortest way to two votes in a term is told in four steps that name servers, messages and terms."""
+def test_counterexample_is_printed_as_readable_steps() -> None:
+    """The shortest path to two votes in one term is printed as four steps that name servers, messages and terms."""
     assert str(seen(MUTANTS[0].scope).violation).splitlines() == [
         "R6 does not hold after 4 steps:",
         "  1. a campaigns",
@@ -123,8 +123,8 @@ def test_a_trace_reads_as_a_story() -> None:
     ]
 
 
-def test_dropping_stale_messages_and_symmetry_hide_nothing() -> None:
-    """With the reductions off there are more states, and still none that breaks a property."""
+def test_state_space_reductions_do_not_change_the_verdict() -> None:
+    """Without the reductions there are more states, and still none violates a property."""
     reduced = seen(Scope("reduced", terms_max=1, log_max=2))
     whole = seen(Scope("whole", terms_max=1, log_max=2, collect=False, candidates=""))
     assert whole.states > reduced.states
@@ -141,8 +141,8 @@ def described(scope: Scope) -> set[Description]:
     return {model.describe(state) for state in seen}
 
 
-def test_answering_at_once_hides_nothing() -> None:
-    """Where answers are sent at once there is for each state one with its servers and history, and no less was sent."""
+def test_eager_replies_cover_every_state_of_the_full_search() -> None:
+    """Each state has a counterpart with eager replies that has the same servers and history and all its messages."""
     scope = Scope("small", log_max=1, candidates="ab")
     everything, eager = described(scope), described(replace(scope, eager=True))
     networks: dict[object, list[frozenset[bytes]]] = {}
@@ -155,31 +155,31 @@ def test_answering_at_once_hides_nothing() -> None:
 
 @pytest.mark.parametrize("scope", [scope for scope in SCOPES if not scope.stored], ids=lambda scope: scope.name)
 @pytest.mark.slow
-def test_answering_at_once_comes_to_the_same_verdict(scope: Scope) -> None:
-    """With answers sent at once a scope has no more states, and holds as well."""
+def test_eager_replies_give_the_same_verdict(scope: Scope) -> None:
+    """With eager replies, a scope has at most as many states, and its properties still hold."""
     found = seen(replace(scope, eager=True))
     assert (found.complete, found.violation) == (True, None)
     assert found.states <= EXPECTED[scope.name.partition(":")[0]][0]
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.scope.name)
-def test_answering_at_once_finds_every_mutant(mutant: Mutant) -> None:
-    """A broken rule breaks a property with answers sent at once, too."""
+def test_eager_replies_still_detect_every_mutant(mutant: Mutant) -> None:
+    """A broken rule also violates a property when replies are sent immediately."""
     assert seen(replace(mutant.scope, eager=True)).violation is not None
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
-def test_a_mutant_is_found_where_the_sound_rules_hold(mutant: Mutant) -> None:
-    """But for its rule the scope of a mutant is one that is explored to its end, so that rule is what is tested."""
+def test_each_mutant_differs_from_a_passing_scope_only_in_its_rule(mutant: Mutant) -> None:
+    """Apart from the broken rule, each mutant's scope is fully explored, so only that rule can cause the violation."""
     assert replace(mutant.scope, name="", rules=RaftRules()) in [replace(scope, name="") for scope in SCOPES]
 
 
 def test_every_property_that_a_mutant_breaks_is_catalogued() -> None:
-    """The properties found broken are among those that the model lists with the place of their check."""
+    """Each property that a mutant violates is listed by the model, together with the location of its check."""
     assert {mutant.property_id for mutant in MUTANTS} <= set(PROPERTY_IDS)
 
 
-def test_the_command_refuses_what_it_does_not_know() -> None:
+def test_unknown_option_exits_two() -> None:
     """An unknown option ends the command with the exit code for bad usage."""
     with pytest.raises(SystemExit) as ending:
         main(["--no-such-option"])
@@ -188,7 +188,7 @@ def test_the_command_refuses_what_it_does_not_know() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("scope", LARGE_SCOPES, ids=lambda scope: scope.name)
-def test_no_state_of_a_large_scope_breaks_a_promise(scope: Scope) -> None:
+def test_raft_properties_hold_in_large_scopes(scope: Scope) -> None:
     """In scopes of millions of states every property of Raft holds, too."""
     exploration = explore(RaftModel(scope), states_max=20_000_000)
     assert (exploration.violation, exploration.complete) == (None, True)

@@ -1,4 +1,4 @@
-"""A stream and its consumer on several servers, every state of them in small scopes, and leaders that are found out."""
+"""Model checking of a replicated stream and its consumer in small scopes, and of faulty leaders that it must detect."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from refjs.models.replicas_small import LARGE_SCOPES, MUTANTS, SCOPES, ReplicasM
 
 @pytest.mark.req("CLU-PUB-001", "CLU-PUB-004", "CLU-PUB-006", "CLU-CON-003", "STR-DUP-001", "CON-DLV-003")
 @pytest.mark.parametrize("scope", SCOPES, ids=lambda scope: scope.name.partition(":")[0])
-def test_what_a_client_was_told_stays_true_on_a_new_leader(scope: Scope) -> None:
-    """Whatever is under way when the leader changes, stored messages, deliveries and acks are as clients know them."""
+def test_acknowledged_state_survives_a_leader_change(scope: Scope) -> None:
+    """Whatever is in flight when the leader changes, stored messages, deliveries and acks stay as clients saw them."""
     seen = explore(ReplicasModel(scope), states_max=200_000)
     assert (seen.complete, seen.violation) == (True, None)
     assert seen.states > 100
@@ -19,15 +19,15 @@ def test_what_a_client_was_told_stays_true_on_a_new_leader(scope: Scope) -> None
 
 @pytest.mark.slow
 @pytest.mark.parametrize("scope", LARGE_SCOPES, ids=lambda scope: scope.name)
-def test_what_a_client_was_told_stays_true_in_large_scopes(scope: Scope) -> None:
-    """With two entries under way at a time, and more deliveries, it stays true as well."""
+def test_acknowledged_state_survives_a_leader_change_in_large_scopes(scope: Scope) -> None:
+    """The same holds with two entries in flight at a time and with more deliveries."""
     seen = explore(ReplicasModel(scope), states_max=1_000_000)
     assert (seen.complete, seen.violation) == (True, None)
 
 
 @pytest.mark.parametrize(("mutant", "property_id"), MUTANTS, ids=lambda each: getattr(each, "name", ""))
-def test_a_leader_that_knows_too_little_is_found_out(mutant: Scope, property_id: str) -> None:
-    """A leader that serves or tells too early takes back what a client was told."""
+def test_leader_that_responds_too_early_is_detected(mutant: Scope, property_id: str) -> None:
+    """A leader that serves or responds too early contradicts what a client has already seen."""
     violation = explore(ReplicasModel(mutant), states_max=200_000).violation
     assert violation is not None
     assert violation.property_id == property_id

@@ -1,4 +1,4 @@
-"""Explorations that were interrupted go on where they were, and come to the same."""
+"""An interrupted exploration resumes where it stopped and reaches the same result."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ SCOPE = Scope("small", terms_max=1, log_max=1, crash=False)
 
 
 def explored(path: Path, states_max: int, reported: list[str], scope: Scope = SCOPE) -> Exploration:
-    """Explore with another process's eyes: nothing but the file is left of earlier explorations."""
+    """Explore as a new process would, with only the file left from earlier explorations."""
     model = RaftModel(scope)
     keeper = SavedLevels(path, model, reported.append)
     seen = explore(model, states_max=states_max, store=keeper)
@@ -24,8 +24,8 @@ def explored(path: Path, states_max: int, reported: list[str], scope: Scope = SC
 
 
 @pytest.mark.parametrize("scope", [SCOPE, replace(SCOPE, eager=True), replace(SCOPE, damage=True)])
-def test_an_exploration_in_pieces_comes_to_the_same(tmp_path: Path, scope: Scope) -> None:
-    """States, transitions and depth are those of one that was never interrupted, and then the file is gone."""
+def test_resumed_exploration_gives_the_same_result(tmp_path: Path, scope: Scope) -> None:
+    """States, transitions and depth equal those of an uninterrupted run, and the file is removed at the end."""
     path, reported = tmp_path / "kept" / "small.levels", list[str]()
     whole = explore(RaftModel(scope), states_max=1_000_000)
     for part in (3, 5, 8):
@@ -37,8 +37,8 @@ def test_an_exploration_in_pieces_comes_to_the_same(tmp_path: Path, scope: Scope
     assert reported == []
 
 
-def test_what_was_torn_is_explored_again(tmp_path: Path) -> None:
-    """A process that ended while it wrote costs one level; so does a flipped bit, and all that follows it."""
+def test_torn_or_corrupt_checkpoint_is_explored_again(tmp_path: Path) -> None:
+    """A torn write loses one level. A flipped bit loses its own level and all later ones."""
     path, reported = tmp_path / "small.levels", list[str]()
     whole = explored(path, 1_000_000, reported)
     explored(path, whole.states // 2, reported)
@@ -50,8 +50,8 @@ def test_what_was_torn_is_explored_again(tmp_path: Path) -> None:
     assert explored(path, 1_000_000, reported) == whole
 
 
-def test_the_file_of_another_scope_is_begun_anew(tmp_path: Path) -> None:
-    """One sentence says so."""
+def test_checkpoint_of_another_scope_restarts_the_exploration(tmp_path: Path) -> None:
+    """The exploration starts over and reports why."""
     path, reported = tmp_path / "small.levels", list[str]()
     explored(path, 50, reported)
     other = replace(SCOPE, log_max=2)
@@ -61,7 +61,7 @@ def test_the_file_of_another_scope_is_begun_anew(tmp_path: Path) -> None:
 
 
 def test_two_explorations_do_not_share_a_file(tmp_path: Path) -> None:
-    """The second is told that the file is in use."""
+    """The second exploration gets an error because the file is in use."""
     path = tmp_path / "small.levels"
     first = SavedLevels(path, RaftModel(SCOPE), lambda _: None)
     with pytest.raises(BlockingIOError):

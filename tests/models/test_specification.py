@@ -1,4 +1,4 @@
-"""The specification of Raft admits what simulated groups do, and refuses faults."""
+"""The Raft specification accepts the behaviour of simulated groups, and rejects injected bugs."""
 
 from __future__ import annotations
 
@@ -41,13 +41,13 @@ FAULTS: Final = {
     "half is a quorum": "commit[s]==i",
     "logs compared by length only": "asked_last",
 }
-"""Faults seeded in the core, and what the specification then misses: the third is a stale leader that commits."""
+"""Bugs injected into the core, each with the assertion that then fails. The third makes a stale leader commit."""
 ELECTED: Final = (
     *("Campaign 0 0 0", "TellVote 0 0 0", "is 0 1 0 1 0 0 0"),
     *("Enter 1 1 0", "Vote 1 0 0", "TellVote 1 0 0", "is 1 1 0 0 0 0 0"),
     *("Win 0 0 0", "is 0 1 0 2 1 1 0"),
 )
-"""Server 0 leads the first term by the vote of server 1, and has made its first entry."""
+"""Server 0 has won the first term with the vote of server 1, and has appended its first entry."""
 INVENTED: Final = {
     "a term": ("2 9 1 0 0 0", "new_term<=term"),
     "a vote": ("2 0 1 0 0 0", "chose"),
@@ -56,11 +56,11 @@ INVENTED: Final = {
     "a longer log": ("0 1 0 2 1 0", "was_held"),
     "a snapshot of what is not committed": ("0 1 0 1 1 1", "i<=commit"),
 }
-"""What a restart finds (server, term, vote, length, last term, snapshot), and the assertion that refuses it."""
+"""The state after a restart (server, term, vote, length, last term, snapshot), and the assertion that rejects it."""
 
 
 def listening(scenario: Scenario, profile: Profile = SAFE) -> tuple[Scenario, list[Transitions]]:
-    """The scenario with a listener, which is in the list once a run has begun."""
+    """Return the scenario with a listener, and a list that holds the listener once a run has begun."""
     listeners: list[Transitions] = []
 
     def deploy(world: World, network: Network, history: History, setup: Setup, do: tuple[Action, ...]) -> RaftGroup:
@@ -73,44 +73,44 @@ def listening(scenario: Scenario, profile: Profile = SAFE) -> tuple[Scenario, li
 
 
 def unbroken(scenario: Scenario, seed: int) -> Plan:
-    """The plan of a seed without lost and damaged disks, of which the specification is silent."""
+    """Return the plan of a seed without lost or damaged disks, which the specification does not cover."""
     plan = generate_plan(scenario, seed)
     faults = tuple(fault for fault in plan.faults if not isinstance(fault, LostDisk | BitFlips))
     return replace_struct(plan, faults=faults)
 
 
 def recorded(scenario: Scenario, seed: int, profile: Profile = SAFE) -> list[str]:
-    """The transitions of a group through every trouble but lost and damaged disks."""
+    """Return the transitions of a group under all faults except lost and damaged disks."""
     heard, listeners = listening(scenario, replace(profile, compact_every=10))
     run(heard, seed, unbroken(scenario, seed))
     return listeners[0].lines
 
 
 @pytest.mark.parametrize("invented", INVENTED)
-def test_a_restart_invents_nothing(invented: str) -> None:
-    """A server that begins again with a term, a vote, entries or a snapshot that it never had is refused."""
+def test_spec_rejects_a_restart_with_state_the_server_never_had(invented: str) -> None:
+    """The specification rejects a server that restarts with a term, vote, entries or snapshot that it never had."""
     found, missed = INVENTED[invented]
 
     assert missed in spin.why_refused(3, [*ELECTED, f"again {found}"])
 
 
 @pytest.mark.parametrize("found", ["0 1 0 1 1 0", "0 1 0 0 0 0"])
-def test_a_restart_may_find_what_was_not_promised(found: str) -> None:
-    """An entry that a server had, and told nobody of, may be there after a restart or not."""
+def test_spec_lets_a_restart_keep_or_lose_an_unannounced_entry(found: str) -> None:
+    """An entry that a server had but never announced may be present or missing after a restart."""
     assert spin.why_refused(3, [*ELECTED, f"again {found}"]) == ""
 
 
 @pytest.mark.parametrize("first", range(0, 300, BATCH))
-def test_what_simulated_groups_do_is_possible(first: int) -> None:
-    """Through kills, power failures, partitions and new members a group takes a path of the specification."""
+def test_simulated_raft_groups_conform_to_the_spec(first: int) -> None:
+    """Under kills, power failures, partitions and membership changes, a group follows a path of the specification."""
     refused = {seed: spin.why_refused(3, recorded(CHAOS, seed)) for seed in range(first, first + BATCH)}
 
     assert {seed: why for seed, why in refused.items() if why} == {}
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_what_whole_clusters_do_is_possible(seed: int) -> None:
-    """Through every trouble at once the group that keeps a cluster's metadata takes a path of the specification."""
+def test_metadata_group_conforms_to_the_spec_under_chaos(seed: int) -> None:
+    """Under all faults at once, the metadata group of a cluster follows a path of the specification."""
     scenario = scenario_named("chaos")
     listeners: list[Transitions] = []
 
@@ -128,8 +128,8 @@ def test_what_whole_clusters_do_is_possible(seed: int) -> None:
 
 
 @pytest.mark.parametrize("name", FAULTS)
-def test_what_a_faulty_core_does_is_refused(name: str) -> None:
-    """A run with a seeded fault is no path of the specification, and the same plan without the fault is one."""
+def test_spec_rejects_runs_with_an_injected_bug(name: str) -> None:
+    """The specification rejects a run with an injected bug, and accepts the same plan without the bug."""
     mutant = next(each for each in load() if name in {each.patch.name, each.patch.alias})
     fault = mutant.patch
     intact = replace(SAFE, cautious=fault.prevotes or not fault.contested, contested=fault.contested)
@@ -142,8 +142,8 @@ def test_what_a_faulty_core_does_is_refused(name: str) -> None:
     assert spin.why_refused(3, recorded(scenario, 0, intact)) == ""
 
 
-def test_listening_changes_no_history() -> None:
-    """A run of which the transitions are written has the history that it has without."""
+def test_recording_transitions_does_not_change_the_history() -> None:
+    """A run has the same history whether or not its transitions are recorded."""
     heard, listeners = listening(CHAOS)
 
     assert run(heard, 3).history.fingerprint() == run(CHAOS, 3).history.fingerprint()

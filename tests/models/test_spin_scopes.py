@@ -1,4 +1,4 @@
-"""SPIN explores the specification to its end, reaches what its assertions are about, and refuses its mutants."""
+"""SPIN explores the specification completely, reaches the states that its assertions cover, and rejects its mutants."""
 
 from __future__ import annotations
 
@@ -38,13 +38,13 @@ PROBES: Final[dict[str, tuple[SpinScope, Edit]]] = {
         ("assert(!confirmed[m]);", "assert(!acked[m] || 4711 == 0);"),
     ),
 }
-"""What must be possible in a scope, as an assertion that it is not; 4711 tells that one from all others."""
+"""States that a scope must reach, each as an assertion that it is unreachable. The number 4711 marks that assertion."""
 ENDED: Final = "State-vector 124 byte, depth reached 136, errors: 0\n    22071 states, stored\n"
 
 
 @pytest.mark.parametrize("scope", SHARED, ids=lambda scope: scope.code.name)
-def test_specification_and_code_reach_the_same_views(scope: SharedScope) -> None:
-    """What SPIN finds in the specification is what the shipped functions reach, view by view, and exactly so many."""
+def test_specification_and_code_reach_the_same_states(scope: SharedScope) -> None:
+    """The specification and the production code reach the same views, and the number of views is as expected."""
     assert spin_report.compared_row(scope).verdict == "holds, with the same views"
 
 
@@ -53,27 +53,27 @@ def test_specification_and_code_reach_the_same_views(scope: SharedScope) -> None
     [*SPECIFICATION_ONLY, *(pytest.param(scope, marks=pytest.mark.slow) for scope in LARGE)],
     ids=lambda scope: scope.name,
 )
-def test_the_specification_keeps_its_promises(scope: SpinScope) -> None:
-    """No state of a scope breaks a property, and there are exactly so many of them."""
+def test_specification_properties_hold_in_every_scope(scope: SpinScope) -> None:
+    """No state of a scope violates a property, and the number of states is as expected."""
     assert spin_report.specification_row(scope).verdict == "holds"
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.name)
-def test_a_broken_rule_is_refused(mutant: SpinMutant) -> None:
-    """Without one of its rules the specification breaks a property, in a scope that holds with it."""
+def test_each_specification_mutant_violates_its_property(mutant: SpinMutant) -> None:
+    """Removing a rule makes the specification violate a property, in a scope that passes with the rule."""
     assert mutant.scope in {*SPECIFICATION_ONLY, *(shared.specification for shared in SHARED)}
     assert spin_report.mutant_row(mutant).verdict == f"breaks {mutant.property_id}"
 
 
 @pytest.mark.parametrize("name", PROBES)
-def test_what_is_asserted_is_reached(name: str) -> None:
-    """A scope has the states that it is there for."""
+def test_scopes_reach_the_states_they_are_meant_to_cover(name: str) -> None:
+    """Each scope reaches the states for which it was written."""
     scope, edit = PROBES[name]
     assert "4711" in spin.explore(scope, [edit]).broken
 
 
-def test_a_search_that_dies_has_no_verdict() -> None:
-    """A step that blocks ends SPIN's search without a failed assertion, and that is not taken for "holds"."""
+def test_blocked_spin_search_is_an_error() -> None:
+    """A step that blocks ends SPIN's search without a failed assertion, which must not be reported as "holds"."""
     with pytest.raises(spin.SpinError, match="block in d_step"):
         spin.explore(SMALL, [("term[s] = term[s] + 1;", "term[s] = term[s] + 1; (false);")])
 
@@ -90,15 +90,17 @@ def test_a_search_that_dies_has_no_verdict() -> None:
     ],
     ids=lambda said: said[:30],
 )
-def test_a_search_that_is_cut_short_has_no_verdict(said: str) -> None:
-    """Only a search that came to its end without an error holds."""
+def test_incomplete_spin_search_is_an_error(said: str) -> None:
+    """A search passes only if it completed without an error."""
     assert spin.found_in(ENDED) == spin.Explored(22_071, frozenset(), "")
     with pytest.raises(spin.SpinError, match="not complete"):
         spin.found_in(said)
 
 
-def test_the_command_tells_another_count(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
-    """A scope with other states than it should have fails the command, and ``--json`` has its row."""
+def test_unexpected_state_count_fails_the_command(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """A scope with an unexpected number of states fails the command, and ``--json`` includes its row."""
     monkeypatch.setattr(spin_report, "SHARED", ())
     monkeypatch.setattr(spin_report, "MUTANTS", ())
     monkeypatch.setattr(spin_report, "SPECIFICATION_ONLY", [replace(SMALL, states=700)])
@@ -108,8 +110,8 @@ def test_the_command_tells_another_count(monkeypatch: pytest.MonkeyPatch, capsys
     assert (row["states"], row["verdict"], row["as_expected"]) == (668, "expected 700 states", False)
 
 
-def test_the_command_refuses_what_it_would_ignore(capsys: pytest.CaptureFixture[str]) -> None:
-    """The options of the other explorer are wrong usage with SPIN, and its help does not list them."""
+def test_spin_command_refuses_options_of_the_python_explorer(capsys: pytest.CaptureFixture[str]) -> None:
+    """The options of the Python explorer are usage errors with SPIN, and its help does not list them."""
     assert main(["--states", "5", "spin"]) == 2
     with pytest.raises(SystemExit):
         main(["spin", "--help"])

@@ -10,8 +10,8 @@ from refjs.models.all_scopes import PROPERTIES
 ROOT = Path(__file__).parents[2]
 
 
-def test_what_is_said_to_be_explored_is() -> None:
-    """Each property that the catalogue calls exhaustively checked is one that ``refjs models`` asks for."""
+def test_properties_documented_as_model_checked_are_checked() -> None:
+    """``refjs models`` checks each property that the catalogue describes as exhaustively checked."""
     page = (ROOT / "docs" / "spec" / "properties.md").read_text()
     said = re.search(r"model-checked exhaustively within small bounds:([^.]*)\.", page)
 
