@@ -1,4 +1,4 @@
-"""Random streams: configurations, publishes and purges, each for the model and for ``refjs.stream`` alike."""
+"""Strategies for stream configurations and publishes that apply to both the model and ``refjs.stream``."""
 
 from __future__ import annotations
 

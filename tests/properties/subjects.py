@@ -1,4 +1,4 @@
-"""Random subjects and patterns over a small alphabet, so that they often meet."""
+"""Random subjects and patterns over a small alphabet, so that they often match."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Backups: whatever a stream holds is restored, however the bytes are cut."""
+"""A backup restores everything in a stream, however its bytes are split."""
 
 from __future__ import annotations
 
@@ -24,8 +24,8 @@ CODEC: Final = GroupCodec()
 
 
 @given(st.binary(max_size=5000))
-def test_checksums_are_the_remainder(data: bytes) -> None:
-    """The fast checksum is that of the definition, bit by bit."""
+def test_crc32c_matches_the_bitwise_definition(data: bytes) -> None:
+    """The fast checksum equals the bit-by-bit definition."""
     register = 0xFFFF_FFFF
     for byte in data:
         register ^= byte
@@ -57,10 +57,10 @@ def _replica(messages: list[tuple[bytes, bytes]], deleted: list[int], taken: int
     st.lists(st.integers(1, 8), max_size=4),
     st.integers(1, 200),
 )
-def test_what_is_backed_up_is_restored(
+def test_restore_reproduces_messages_and_consumer_state(
     messages: list[tuple[bytes, bytes]], deleted: list[int], taken: int, acked: list[int], step: int
 ) -> None:
-    """Messages, sequences and the places of consumers are the same again, also where entries went through a log."""
+    """Messages, sequences and consumer positions are restored, even when the entries pass through the log codec."""
     old = _replica(messages, deleted, taken, acked)
     writer = BackupWriter(old, old.stream.state(), 0, consumers=True)
     data = b"".join(iter(writer.read, b""))

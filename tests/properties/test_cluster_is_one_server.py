@@ -43,7 +43,7 @@ def play_part(seed: int, part: int, fixed: Mapping[str, bool], endings: Sequence
 @pytest.mark.req("CLU-PUB-006", "CLU-CON-001", "CLU-MET-002")
 @pytest.mark.parametrize("part", range(PARTS))
 @pytest.mark.long
-def test_a_cluster_answers_as_one_server_does(part: int) -> None:
+def test_cluster_responds_like_a_standalone_server(part: int) -> None:
     """Without faults, a replicated stream responds, delivers and expires as one on a standalone server does."""
     play_part(SEED, part, CONSUMERS)
 
@@ -51,7 +51,7 @@ def test_a_cluster_answers_as_one_server_does(part: int) -> None:
 @pytest.mark.req("CLU-PUB-004", "CLU-PUB-006", "CLU-CON-001", "CLU-CON-002")
 @pytest.mark.parametrize("part", FIRST_OF_MANY)
 @pytest.mark.long
-def test_a_lost_leader_changes_nothing_for_those_who_did_not_wait(part: int) -> None:
+def test_leader_loss_is_invisible_to_consumers_without_waiting_pulls(part: int) -> None:
     """If leaders crash or step down while no pull request waits, clients get the responses of a standalone server."""
     assert play_part(SEED + 1, part, CONSUMERS, OF_LEADERS) >= COUNT // PARTS // 2
 
@@ -59,7 +59,7 @@ def test_a_lost_leader_changes_nothing_for_those_who_did_not_wait(part: int) -> 
 @pytest.mark.req("CLU-PUB-006", "STR-PUB-007", "STR-SCH-005", "STR-MIR-004", "STR-SRC-007")
 @pytest.mark.parametrize("part", range(PARTS))
 @pytest.mark.long
-def test_a_replicated_stream_is_like_any_other(part: int) -> None:
+def test_replicated_stream_behaves_like_a_standalone_one(part: int) -> None:
     """Three replicas respond, copy and fire schedules as a standalone server does, and end with the same state."""
     play_part(SEED + 2, part, STREAMS)
 
@@ -67,14 +67,14 @@ def test_a_replicated_stream_is_like_any_other(part: int) -> None:
 @pytest.mark.req("CLU-PUB-004", "CLU-PUB-006", "STR-SCH-007", "STR-SRC-007")
 @pytest.mark.parametrize("part", FIRST_OF_MANY)
 @pytest.mark.long
-def test_a_lost_leader_changes_no_stream(part: int) -> None:
+def test_leader_loss_preserves_stream_state(part: int) -> None:
     """A new leader has the message IDs, schedules and copy positions of the previous leader."""
     assert play_part(SEED + 3, part, STREAMS, OF_LEADERS) >= COUNT // PARTS // 2
 
 
 @pytest.mark.parametrize("count", [pytest.param(12, marks=pytest.mark.long), pytest.param(300, marks=pytest.mark.slow)])
-def test_any_trace_passes_on_any_deployment(count: int) -> None:
-    """The judge of ``make search`` finds nothing in traces with any options."""
+def test_random_traces_pass_on_random_cluster_layouts(count: int) -> None:
+    """The check that ``make search`` uses finds nothing in traces with any options."""
     for number in range(count):
         trace = generate(SEED, number, JUDGE.fixed).trace
         verdict = JUDGE.decide(trace, SEED * count + number)

@@ -1,4 +1,4 @@
-"""The conditions that a publisher states are those that its headers say, however they are written."""
+"""Publish conditions are read correctly from the headers, however those are formatted."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ LINES: Final = st.lists(
 
 @pytest.mark.req("STR-PUB-005")
 @given(LINES, st.sampled_from([b"\r\n\r\n", b"\r\n", b""]))
-def test_conditions_are_what_headers_say(lines: list[tuple[bytes, bytes, str]], end: bytes) -> None:
-    """Of equal headers the first counts, names are case-sensitive, and blanks before a value are none of it."""
+def test_publish_conditions_match_the_parsed_headers(lines: list[tuple[bytes, bytes, str]], end: bytes) -> None:
+    """The first of several equal headers counts, names are case-sensitive, and leading spaces are dropped."""
     block = b"NATS/1.0" + b"".join([b"\r\n" + name + colon + value.encode() for name, colon, value in lines]) + end
     conditions = read_conditions(block)
     assert (conditions is not None) == (b"\r\nNats-" in block)

@@ -1,4 +1,4 @@
-"""Whatever clients do with consumers, refjs does it, ends, and keeps its invariants (C1 to C9)."""
+"""refjs completes any trace of consumer operations and keeps its invariants (C1 to C9)."""
 
 from __future__ import annotations
 
@@ -15,8 +15,8 @@ from refjs.conform.traces.trace import Restart
 @settings(max_examples=60)
 @given(seed=st.integers(0, 1 << 32), number=st.integers(0, 1000))
 @pytest.mark.long
-def test_random_traces_of_consumers(seed: int, number: int) -> None:
-    """A trace is the same for the same numbers, survives being written down, and does the same each time."""
+def test_consumer_traces_are_deterministic_and_replayable(seed: int, number: int) -> None:
+    """The same seeds give the same trace, and the trace gets the same replies after it is saved and read back."""
     written = random_trace(seed, number, CONSUMERS)
     assert written == random_trace(seed, number, CONSUMERS)
     assert play_here(written) == play_here(trace.decode(trace.encode(written)))
@@ -24,7 +24,7 @@ def test_random_traces_of_consumers(seed: int, number: int) -> None:
 
 @settings(max_examples=40)
 @given(seed=st.integers(0, 1 << 32), number=st.integers(0, 1000))
-def test_random_traces_with_restarts(seed: int, number: int) -> None:
+def test_traces_with_restarts_are_deterministic_and_replayable(seed: int, number: int) -> None:
     """A trace restarts the server once or twice, and gets the same replies after it is saved and read back."""
     written = random_trace(seed, number, {**CONSUMERS, **WITH_RESTARTS})
     assert written == random_trace(seed, number, {**CONSUMERS, **WITH_RESTARTS})

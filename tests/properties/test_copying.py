@@ -1,4 +1,4 @@
-"""Mirrors and sources behind a link that breaks, between servers that end and begin anew (P12)."""
+"""Mirrors and sources across a leaf node link that breaks, between servers that restart (P12)."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class Pair:
             self.ask(copier, f"STREAM.CREATE.{name}", {"name": name, **config})
         self.link: End | None = None
         self.stored: dict[str, dict[int, bytes]] = {"O": {}, "Q": {}}
-        """Every payload that an origin ever had, by sequence."""
+        """Every payload that an origin has ever stored, by sequence."""
         self.count = 0
 
     def ask(self, client: Client, endpoint: str, body: dict[str, object]) -> None:
@@ -55,7 +55,7 @@ class Pair:
         assert jetstream is not None
         return jetstream.streams["$G"].hosts[name].replica.stream
 
-    # -- what happens -------------------------------------------------------------------------------------------
+    # -- actions ------------------------------------------------------------------------------------------------
 
     def publish(self, subject: str) -> None:
         self.count += 1
@@ -89,7 +89,7 @@ class Pair:
         self.net.pass_time(seconds * SECOND, self.hub, self.leaf)
 
     def catch_up(self) -> None:
-        """Let time pass until everything is copied, or long enough."""
+        """Advance the clock until everything is copied or a time limit is reached."""
         self.join()
         for _ in range(40):
             self.wait(5)
@@ -97,17 +97,17 @@ class Pair:
                 break
 
     def is_complete(self) -> bool:
-        """Tell whether every copy has what its origins have."""
+        """Return whether every mirror and source has all the messages of its origins."""
         try:
             self.check(complete=True)
         except AssertionError:
             return False
         return True
 
-    # -- what must hold -----------------------------------------------------------------------------------------
+    # -- checks -------------------------------------------------------------------------------------------------
 
     def check(self, *, complete: bool) -> None:
-        """Hold every copy to what its origins have and had; ``complete`` asks for all that is there."""
+        """Check each copy against its origins' current and past messages. ``complete`` requires all current ones."""
         for name, wanted in (("M", "o."), ("F", "o.a")):
             copy = self.stream(self.leaf, name)
             copied = {message.seq: message for message in copy.store.messages()}
@@ -121,7 +121,7 @@ class Pair:
             self.check_prefix(origin, wanted, set(seqs), max(seqs, default=0), complete=complete)
 
     def check_prefix(self, origin: str, wanted: str, copied: set[int], last: int, *, complete: bool) -> None:
-        """Assert that nothing is left out that the origin still has."""
+        """Assert that the copy skips no message that the origin still has."""
         there = [m.seq for m in self.stream(self.hub, origin).store.messages() if m.subject.startswith(wanted.encode())]
         assert {seq for seq in there if complete or seq <= last} <= copied
 
@@ -150,8 +150,8 @@ ACTIONS: Final[dict[str, Callable[[Pair, int], None]]] = {
 @settings(max_examples=40)
 @given(st.lists(st.tuples(st.sampled_from(sorted(ACTIONS)), st.integers(0, 12)), max_size=25))
 @pytest.mark.long
-def test_copies_follow_their_origins(actions: list[tuple[str, int]]) -> None:
-    """A mirror is its origin's prefix, and a source has each message of each origin once and in order (P12)."""
+def test_mirrors_and_sources_catch_up_after_disconnects_and_restarts(actions: list[tuple[str, int]]) -> None:
+    """A mirror is a prefix of its origin, and a source has each message of each origin once and in order (P12)."""
     pair = Pair()
     pair.join()
     for name, number in actions:

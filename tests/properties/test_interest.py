@@ -1,4 +1,4 @@
-"""The interest index is the obvious matcher, only faster."""
+"""The interest index gives the same results as a naive matcher."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ items = st.integers(0, 3)
 
 
 class InterestIsTheObviousMatcher(RuleBasedStateMachine):
-    """After any insertions and removals, cached or not, the index answers as a search through all pairs."""
+    """After any insertions and removals, cached and uncached lookups match a linear search of all pairs."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -32,13 +32,13 @@ class InterestIsTheObviousMatcher(RuleBasedStateMachine):
 
     @rule(pattern=patterns, item=items)
     def remove_any(self, pattern: bytes, item: int) -> None:
-        """Remove a pair that is mostly not there."""
+        """Remove a pair that is usually absent."""
         assert self.index.remove(pattern, item) == ((pattern, item) in self.pairs)
         self.pairs.pop((pattern, item), None)
 
     @rule(choice=st.integers(0, 50))
     def remove_one(self, choice: int) -> None:
-        """Remove a pair that is there."""
+        """Remove an existing pair."""
         if self.pairs:
             pattern, item = list(self.pairs)[choice % len(self.pairs)]
             assert self.index.remove(pattern, item)
@@ -46,18 +46,18 @@ class InterestIsTheObviousMatcher(RuleBasedStateMachine):
 
     @rule(literal=wild_literals)
     def match(self, literal: bytes) -> None:
-        """Ask about a subject, and from now on after every step."""
+        """Add a subject to those that are looked up after every step."""
         self.asked[literal] = None
 
     @rule(pattern=patterns)
     def collide(self, pattern: bytes) -> None:
-        """Ask which patterns collide."""
+        """Check which patterns overlap with ``pattern``."""
         expected = sorted({held for held, _ in self.pairs if collides(held, pattern)})
         assert sorted(self.index.patterns_colliding(pattern)) == expected
 
     @invariant()
     def answers_agree(self) -> None:
-        """Each subject asked about so far has the items that the definition gives it."""
+        """Each subject that has been looked up so far matches exactly the expected items."""
         assert len(self.index) == len(self.pairs)
         for literal in self.asked:
             expected = sorted(item for pattern, item in self.pairs if matches(pattern, literal))
@@ -69,8 +69,8 @@ TestInterest = pytest.mark.req("PRO-SUB-001", "PRO-SUB-003", "PRO-SUB-009")(Inte
 
 
 @given(st.lists(st.tuples(patterns, items), max_size=20), wild_literals)
-def test_removal_leaves_nothing(pairs: list[tuple[bytes, int]], literal: bytes) -> None:
-    """An index from which everything was removed has no nodes left, and answers as a new one."""
+def test_index_is_empty_after_removing_every_pattern(pairs: list[tuple[bytes, int]], literal: bytes) -> None:
+    """After all patterns are removed, the index has no nodes and behaves like a new one."""
     index: Interest[int] = Interest()
     for pattern, item in pairs:
         index.insert(pattern, item)
@@ -83,8 +83,8 @@ def test_removal_leaves_nothing(pairs: list[tuple[bytes, int]], literal: bytes) 
 
 
 @given(st.lists(st.tuples(patterns, items), max_size=20), wild_literals)
-def test_order_is_decided_by_history(pairs: list[tuple[bytes, int]], literal: bytes) -> None:
-    """Two indexes with the same history answer in the same order, whether or not one of them was asked in between."""
+def test_match_order_does_not_depend_on_earlier_lookups(pairs: list[tuple[bytes, int]], literal: bytes) -> None:
+    """Two indexes with the same insertions return matches in the same order, regardless of earlier lookups."""
     calm: Interest[int] = Interest()
     busy: Interest[int] = Interest()
     for pattern, item in pairs:
@@ -95,8 +95,10 @@ def test_order_is_decided_by_history(pairs: list[tuple[bytes, int]], literal: by
 
 
 @given(st.lists(st.tuples(patterns, items), max_size=20), wild_literals, wild_literals)
-def test_what_decides_decides_for_all(pairs: list[tuple[bytes, int]], asked: bytes, other: bytes) -> None:
-    """Whatever valid literal begins with the part that decided an answer has the same answer."""
+def test_subjects_sharing_the_deciding_prefix_match_the_same_items(
+    pairs: list[tuple[bytes, int]], asked: bytes, other: bytes
+) -> None:
+    """Every valid literal that starts with the prefix that decided a result has the same result."""
     index: Interest[int] = Interest()
     for pattern, item in pairs:
         index.insert(pattern, item)
@@ -107,8 +109,8 @@ def test_what_decides_decides_for_all(pairs: list[tuple[bytes, int]], asked: byt
         assert index.match(asked[:decided] + other) == answer
 
 
-def test_unique_subjects_do_not_fill_the_memory() -> None:
-    """However many subjects are asked about once, the cache holds a bounded number of references."""
+def test_match_cache_stays_bounded_with_unique_subjects() -> None:
+    """However many subjects are looked up once, the cache holds a bounded number of references."""
     index: Interest[int] = Interest()
     for item in range(100):
         index.insert(b"inbox.*", item)
@@ -119,8 +121,8 @@ def test_unique_subjects_do_not_fill_the_memory() -> None:
         assert held <= bound
 
 
-def test_a_thousand_tokens_are_harmless() -> None:
-    """The depth of a subject is no depth of recursion."""
+def test_subject_with_thousands_of_tokens_is_matched() -> None:
+    """The number of tokens in a subject does not affect the recursion depth."""
     index: Interest[int] = Interest()
     deep = b".".join([b"t"] * 5000)
     index.insert(deep, 1)

@@ -87,7 +87,7 @@ def without_format_7(entry: GroupEntry) -> GroupEntry:
 
 @pytest.mark.long
 @given(config=stream_configs, log=entries(), further=st.lists(further_entries, min_size=1, max_size=4))
-def test_both_versions_apply_an_entry_alike(
+def test_version_0_2_0_applies_each_entry_identically(
     apply_as_0_2_0: Apply, config: StreamConfig, log: list[GroupEntry | Send], further: list[GroupEntry]
 ) -> None:
     """Version 0.2.0 reads this version's snapshots and entries, and reaches a byte-identical state."""

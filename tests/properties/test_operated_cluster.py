@@ -1,7 +1,7 @@
-"""Whatever clients ask for while leaders change, no server ends, and replicas that came equally far are equal.
+"""No server crashes under any requests during leader changes, and replicas with the same applied index are equal.
 
-What a leader had proposed before it ceased to lead, or before somebody changed the matter, is applied all the same: the
-operations here come faster than the group agrees on them, and the leader is often heard by nobody.
+A leader's proposals are still applied after it has stepped down or after their target has changed. The operations here
+arrive faster than the group commits them, and the leader's messages are often dropped.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ PAUSES: Final = (0, 0, LATENCY // 2, LATENCY, 3 * LATENCY, 20 * LATENCY, SECOND 
 
 
 class Operators:
-    """Clients of all servers who do what ``rng`` says to the stream S, its consumers, and M, which copies it."""
+    """Clients on all servers that operate at random on stream S, its consumers, and stream M, which sources S."""
 
     def __init__(self, seed: int) -> None:
         self.rng = Random(seed)
@@ -36,7 +36,7 @@ class Operators:
         return self.rng.choice(self.clients)
 
     def ask(self, endpoint: str, body: object = None) -> None:
-        """Send a request to the API, and do not wait for the answer."""
+        """Send an API request without waiting for the response."""
         self.anybody().ask(f"$JS.API.{endpoint}", b"" if body is None else json.dumps(body).encode())
 
     def publish(self) -> None:
@@ -58,7 +58,7 @@ class Operators:
         self.anybody().pub(subject, json.dumps(wish).encode(), "got")
 
     def settle(self) -> None:
-        """Acknowledge what one client got, or say something else to it."""
+        """Ack, nak or terminate the messages that one client has received."""
         client = self.anybody()
         messages, client.messages = [each for each in client.messages if each.reply], []
         for message in messages:
@@ -83,7 +83,7 @@ class Operators:
             self.ask("STREAM.MSG.DELETE.S", {"seq": self.rng.randrange(1, 30)})
 
     def silence(self) -> None:
-        """Let nobody hear what the leader of S says in its groups, or let everybody be heard again."""
+        """Drop all Raft messages from the leader of S, or stop dropping messages."""
         silent = self.rng.choice([self.net.leader("/S-"), ""])
 
         def is_lost(source: str, _target: str, message: PeerMessage) -> bool:
@@ -101,7 +101,7 @@ class Operators:
         self.net.run(15 * SECOND)
 
     def states(self, stream: str) -> dict[int, set[bytes]]:
-        """Return the digests of a stream's replicas by how many entries they have applied."""
+        """Return the digests of a stream's replicas, grouped by applied index."""
         found: dict[int, set[bytes]] = {}
         for name, group in self.net.groups(f"/{stream}-").items():
             found.setdefault(group.raft.state.applied, set()).add(self.net.nodes[name].digests()[stream])
@@ -111,8 +111,8 @@ class Operators:
 @pytest.mark.req("CLU-CON-001", "CLU-CON-004", "CLU-CHG-006")
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.long
-def test_no_server_ends_whatever_is_asked_for(seed: int) -> None:
-    """After many operations at once every server is there, and its state is sound and like that of the others."""
+def test_replicas_stay_consistent_under_concurrent_operations(seed: int) -> None:
+    """After many concurrent operations, every server is running, keeps its invariants and agrees with the others."""
     operators = Operators(seed)
     operators.operate()
     operators.net.check()

@@ -1,4 +1,4 @@
-"""The turns of priority groups are those of a plain list that is walked from end to end; only faster (CON-PRI)."""
+"""Priority groups serve pull requests in the same order as a linear scan of a plain list (CON-PRI)."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def _request(batch: int, wish: PriorityOptions) -> PullRequest:
 
 
 class _Line(RuleBasedStateMachine):
-    """Requests come, are served, and leave before their turn."""
+    """Requests arrive, are served, or are dropped before their turn."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -27,21 +27,21 @@ class _Line(RuleBasedStateMachine):
         self.line: list[PullRequest] = []
 
     def turns(self) -> RequestOrder:
-        """Return the turns that are looked at."""
+        """Return the request order under test."""
         raise NotImplementedError
 
     def next(self) -> PullRequest | None:
-        """Return who is next in the plain list."""
+        """Return the next request according to the model."""
         raise NotImplementedError
 
     def add(self, request: PullRequest) -> None:
-        """Let ``request`` come."""
+        """Add ``request`` to the queue and to the model."""
         self.queue.add(request)
         self.line.append(request)
 
     @rule()
     def serve(self) -> None:
-        """Give the next one a message."""
+        """Deliver a message to the next request."""
         request, head = self.next(), self.queue.head()
         assert head is request
         if head is None:
@@ -57,12 +57,12 @@ class _Line(RuleBasedStateMachine):
         """Note that ``request`` gets a message."""
 
     def go_on(self, passed: list[PullRequest], after: list[PullRequest]) -> list[PullRequest]:
-        """Return the line where somebody between ``passed`` and ``after`` was served."""
+        """Return the list after the request between ``passed`` and ``after`` has been served."""
         return after + passed
 
     @rule()
     def refuse(self) -> None:
-        """Send the next one away because a message is too large for it."""
+        """Reject the next request because a message is too large for it."""
         request, head = self.next(), self.queue.head()
         assert head is request
         if head is not None:
@@ -71,24 +71,24 @@ class _Line(RuleBasedStateMachine):
             self.line = self.go_without(self.line[:position], self.line[position + 1 :])
 
     def go_without(self, passed: list[PullRequest], after: list[PullRequest]) -> list[PullRequest]:
-        """Return the line where somebody between ``passed`` and ``after`` was refused."""
+        """Return the list after the request between ``passed`` and ``after`` has been rejected."""
         return passed + after if after else passed[1:] + passed[:1]
 
     @precondition(lambda self: self.line)
     @rule(choice=st.integers(0, 20))
     def leave(self, choice: int) -> None:
-        """Send somebody away."""
+        """Drop a request."""
         self.queue.drop(self.line.pop(choice % len(self.line)))
 
     @invariant()
     def same(self) -> None:
-        """The same requests wait."""
+        """The queue and the model hold the same requests."""
         assert len(self.queue) == len(self.line)
         assert {id(request) for request in self.queue.all()} == {id(request) for request in self.line}
 
 
 class OverflowTurns(_Line):
-    """The first whose condition holds."""
+    """The first request whose condition holds is served."""
 
     def turns(self) -> RequestOrder:
         self.overflow = Overflow()
@@ -96,12 +96,12 @@ class OverflowTurns(_Line):
 
     @rule(batch=st.integers(1, 3), pending=few, acks=few)
     def ask(self, batch: int, pending: int, acks: int) -> None:
-        """Ask, with a condition or without."""
+        """Add a request, with or without a condition."""
         self.add(_request(batch, PriorityOptions(min_pending=pending, min_ack_pending=acks)))
 
     @rule(pending=st.integers(1, 4), acks=few)
     def change(self, pending: int, acks: int) -> None:
-        """Let another number of messages, and of acks, wait."""
+        """Change the numbers of pending messages and pending acks."""
         self.overflow.pending, self.overflow.ack_pending = pending, acks
 
     def next(self) -> PullRequest | None:
@@ -116,19 +116,19 @@ class OverflowTurns(_Line):
 
     @invariant()
     def in_turn(self) -> None:
-        """Who is passed over goes behind all others, and no two change places otherwise."""
+        """A skipped request moves to the back, and the order is otherwise unchanged."""
         assert self.queue.all() == self.line
 
 
 class PrioritizedTurns(_Line):
-    """The first of those with the lowest number."""
+    """The first request with the lowest priority number is served."""
 
     def turns(self) -> RequestOrder:
         return Prioritized()
 
     @rule(batch=st.integers(1, 3), priority=few)
     def ask(self, batch: int, priority: int) -> None:
-        """Ask with a priority."""
+        """Add a request with a priority."""
         self.add(_request(batch, PriorityOptions(priority=priority)))
 
     def next(self) -> PullRequest | None:
@@ -142,7 +142,7 @@ class PrioritizedTurns(_Line):
 
 
 class PinnedTurns(_Line):
-    """The pinned client alone; whoever is met on the way with a name that is not its own leaves."""
+    """Only the pinned client is served. Requests ahead of it that have another pin ID are dropped."""
 
     def turns(self) -> RequestOrder:
         self.pinned = Pinned()
@@ -151,18 +151,18 @@ class PinnedTurns(_Line):
 
     @rule(batch=st.integers(1, 3), back=st.integers(-1, 2), group=st.sampled_from(["", "g"]))
     def ask(self, batch: int, back: int, group: str) -> None:
-        """Ask without a name, or under that of the client that is pinned or was."""
+        """Add a request without a pin ID, or with the current or an earlier one."""
         name = str(self.names - back) if 0 <= back < self.names else ""
         self.add(_request(batch, PriorityOptions(group, pin=name)))
 
     @precondition(lambda self: self.pinned.pin)
     @rule()
     def release(self) -> None:
-        """Pin nobody any more."""
+        """Unpin the client."""
         self.pinned.release()
 
     def next(self) -> PullRequest | None:
-        """Walk from the first on, and send strangers away."""
+        """Scan from the front, and drop requests with another pin ID."""
         found, strangers = None, []
         for request in self.line:
             if request.priority_options.pin == self.pinned.pin:
@@ -190,8 +190,8 @@ TestPrioritizedTurns = PrioritizedTurns.TestCase
 TestPinnedTurns = PinnedTurns.TestCase
 
 
-def test_a_request_of_a_client_that_is_pinned_no_more_is_met_in_its_turn() -> None:
-    """It is sent away before one that came later is served."""
+def test_request_of_an_unpinned_client_is_rejected_in_its_turn() -> None:
+    """The request of the formerly pinned client is rejected before a later request is served."""
     queue, pinned = WaitQueue(), Pinned()
     queue.order(pinned)
     former, later = _request(2, PriorityOptions("g")), _request(1, PriorityOptions("g"))
@@ -205,8 +205,8 @@ def test_a_request_of_a_client_that_is_pinned_no_more_is_met_in_its_turn() -> No
 
 
 @pytest.mark.parametrize("turns", [Pinned("a"), Overflow()], ids=["pinned", "overflow"])
-def test_the_first_goes_last_where_the_last_is_refused(turns: RequestOrder) -> None:
-    """The requests before it may not be served now, and the first of them loses its place."""
+def test_refusing_the_last_request_moves_the_first_to_the_back(turns: RequestOrder) -> None:
+    """The requests before the refused one are not eligible, and the first of them loses its place."""
     queue = WaitQueue()
     queue.order(turns)
     wish = PriorityOptions("g", min_pending=2)

@@ -1,4 +1,4 @@
-"""Several publishers at once: order, expectations and batches hold in the stream of a whole broker (P5, P7, P10)."""
+"""With concurrent publishers, a broker keeps order, expected-sequence checks and atomic batches (P5, P7, P10)."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ where = st.sampled_from(SUBJECTS)
 
 
 class Publishers(RuleBasedStateMachine):
-    """Three connections publish; a fourth reads what became of it."""
+    """Three connections publish, and a fourth reads the resulting stream."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -38,25 +38,25 @@ class Publishers(RuleBasedStateMachine):
         self.open: dict[str, list[str]] = {}
 
     def connect(self, name: str) -> VirtualClient:
-        """Open a connection that hears the answers on an inbox with its name."""
+        """Open a connection that receives responses on an inbox with its name."""
         client = self.server.connect()
         client.send(wire.connect(b'{"verbose":false,"pedantic":false,"headers":true}') + wire.sub(name.encode(), b"1"))
         client.receive()
         return client
 
     def ask(self, endpoint: str, body: object = None) -> dict[str, object]:
-        """Return the answer of an API request."""
+        """Return the response to an API request."""
         payload = b"" if body is None else json.dumps(body).encode()
         return self.answers(self.reader, wire.pub(b"$JS.API." + endpoint.encode(), payload, b"reader"))[0]
 
     def answers(self, client: VirtualClient, data: bytes) -> list[dict[str, object]]:
-        """Return what is answered to ``data``; an empty answer counts as an empty object."""
+        """Return the responses to ``data``. An empty response counts as an empty object."""
         client.send(data)
         events = ClientParser().feed(client.receive())
         return [json.loads(event.payload or b"{}") for event in events if isinstance(event, MsgReceived)]
 
     def payload(self) -> str:
-        """Return a payload that nobody sent before."""
+        """Return a unique payload."""
         self.count += 1
         return f"m{self.count}"
 
@@ -70,7 +70,7 @@ class Publishers(RuleBasedStateMachine):
 
     @rule(names=st.lists(who, min_size=2, max_size=4), subject=where, of_subject=st.booleans(), off=st.integers(0, 1))
     def expect_the_same(self, names: list[str], subject: str, *, of_subject: bool, off: int) -> None:
-        """Let several expect the same last sequence, one behind the other."""
+        """Let several clients publish in turn with the same expected last sequence."""
         stored = self.stored()
         held = [seq for seq, (found, _) in enumerate(stored, 1) if not of_subject or found == subject]
         last = (held[-1] if held else 0) + off
@@ -85,7 +85,7 @@ class Publishers(RuleBasedStateMachine):
 
     @rule(name=who, subject=where, commit=st.booleans(), gap=st.sampled_from([0, 0, 0, 0, 1]))
     def go_on_with_a_batch(self, name: str, subject: str, *, commit: bool, gap: int) -> None:
-        """Add to the batch of a connection, or begin one; a hole ends it without a trace."""
+        """Start or extend a connection's batch. A gap in the batch sequence discards the whole batch."""
         batch = self.open.setdefault(name, [])
         text = self.payload()
         batch.append(text)
@@ -109,7 +109,7 @@ class Publishers(RuleBasedStateMachine):
 
     @invariant()
     def properties_hold(self) -> None:
-        """After every step, also while batches are half sent."""
+        """The properties hold after every step, even while batches are incomplete."""
         stored = [payload for _, payload in self.stored()]
         assert keeps_the_order(self.sent, stored)
         assert one_wins(self.claims)
@@ -123,8 +123,8 @@ TestPublishers = pytest.mark.req("STR-PUB-011", "STR-EXP-002", "STR-EXP-003", "S
 )
 
 
-def test_each_judge_can_say_no() -> None:
-    """A swapped pair, two winners, and a batch with a hole, a guest or no end are each found."""
+def test_checkers_detect_reordering_double_wins_and_partial_batches() -> None:
+    """The checkers detect swapped messages, two winners, and a partial, interleaved or reordered batch."""
     assert keeps_the_order({"a": ["1", "2"]}, ["1", "x", "2"])
     assert not keeps_the_order({"a": ["1", "2"]}, ["2", "1"])
     assert one_wins([Claim("", 3, stored=True), Claim("s", 3, stored=True), Claim("", 3, stored=False)])

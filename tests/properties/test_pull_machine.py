@@ -1,4 +1,4 @@
-"""Each pull request gets what ``refjs.reference.pull`` says: by every priority policy, also of a paused consumer."""
+"""Pull requests are served as in ``refjs.reference.pull``, under every priority policy and while paused."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ ACK_WAIT: Final = 3 * SECOND
 
 
 class PullsAreTheirModel(RuleBasedStateMachine):
-    """One stream, one consumer, and clients that ask, acknowledge, pause and unpin."""
+    """One stream, one consumer, and clients that pull, acknowledge, pause and unpin."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -58,7 +58,7 @@ class PullsAreTheirModel(RuleBasedStateMachine):
         self.api("CONSUMER.CREATE.S.c", {"stream_name": "S", "config": config})
 
     def api(self, endpoint: str, body: object) -> None:
-        """Ask the API, and do not wait for the answer."""
+        """Send an API request without waiting for the response."""
         self.client.send(wire.pub(f"$JS.API.{endpoint}".encode(), json.dumps(body).encode()))
 
     # -- what clients do ----------------------------------------------------------------------------------------
@@ -78,7 +78,7 @@ class PullsAreTheirModel(RuleBasedStateMachine):
         other=st.booleans(),
     )
     def ask(self, batch: int, expires: int, wish: int, *, no_wait: bool, other: bool) -> None:
-        """Ask for messages, with what the policy lets a request say of itself."""
+        """Send a pull request with the options that the policy allows."""
         name, policy = f"r{len(self.requests)}", self.policy
         request = self.requests[name] = PullRequest(batch, expires, no_wait)
         body: dict[str, object] = {"batch": batch, "expires": expires, "no_wait": no_wait}
@@ -99,7 +99,7 @@ class PullsAreTheirModel(RuleBasedStateMachine):
 
     @rule(by=st.integers(0, 9), text=st.sampled_from([b"+ACK", b"+ACK", b"-NAK"]))
     def answer(self, by: int, text: bytes) -> None:
-        """Acknowledge a pending message, or want it again."""
+        """Ack or nak a pending message."""
         if pending := sorted(self.queue.consumer.ack_pending):
             reply = self.replies[pending[by % len(pending)]]
             (self.model.ack if text == b"+ACK" else self.model.nak)(delivery_of(reply))
@@ -107,29 +107,29 @@ class PullsAreTheirModel(RuleBasedStateMachine):
 
     @rule(seconds=st.sampled_from([0, 2, 6]))
     def pause(self, seconds: int) -> None:
-        """Pause the consumer, or let it go on."""
+        """Pause or resume the consumer."""
         until = self.server.now + seconds * SECOND if seconds else 0
         self.api("CONSUMER.PAUSE.S.c", {"pause_until": format_time(until)} if until else {})
         self.queue.pause(until, self.server.now)
 
     @rule()
     def unpin(self) -> None:
-        """Let another client be pinned."""
+        """Unpin the current client."""
         if self.policy == "pinned_client":
             self.api("CONSUMER.UNPIN.S.c", {"group": "g"})
             self.queue.unpin(self.server.now)
 
     @rule(passing=st.sampled_from([SECOND // 2, SECOND, 3 * SECOND]))
     def let_time_pass(self, passing: int) -> None:
-        """Time passes, from one deadline to the next."""
+        """Advance the clock, firing each deadline in turn."""
         self.server.advance(passing)
         self.model.advance(passing)
 
-    # -- what they hear -----------------------------------------------------------------------------------------
+    # -- what clients receive -----------------------------------------------------------------------------------
 
     @invariant()
     def everybody_hears_what_the_model_says(self) -> None:
-        """Each request has got what it had to, in this order."""
+        """Each request has received exactly what the model prescribes, in the same order."""
         for event in self.parser.feed(self.client.receive()):
             if isinstance(event, MsgReceived):
                 self.note(event.sid.decode(), event)
@@ -138,7 +138,7 @@ class PullsAreTheirModel(RuleBasedStateMachine):
         }
 
     def note(self, name: str, message: MsgReceived) -> None:
-        """Take in what came for a request."""
+        """Record a message or status for a request."""
         if not message.reply:
             self.heard[name].append(message.headers.partition(b"\r\n")[0].decode().removeprefix("NATS/1.0 "))
             return
@@ -155,6 +155,6 @@ class PullsAreTheirModel(RuleBasedStateMachine):
     "CON-PRI-003", "CON-PRI-004", "CON-PRI-007", "CON-PAU-001", "CON-PAU-002",
 )  # fmt: skip
 @pytest.mark.long
-def test_pulls_are_their_model() -> None:
-    """Whatever happens, each request gets the messages and the status that the model names."""
+def test_server_serves_pulls_like_the_reference_model() -> None:
+    """After any operations, each request gets the messages and the status that the model prescribes."""
     run_state_machine_as_test(PullsAreTheirModel, settings=settings(stateful_step_count=30, report_multiple_bugs=False))

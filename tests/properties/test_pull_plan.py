@@ -1,4 +1,4 @@
-"""``pull_plan.plan`` decides as ``refjs.reference.pull``, given the same requests, messages and times; no server."""
+"""Without a server, ``pull_plan.plan`` decides like ``refjs.reference.pull`` for the same requests and messages."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from refjs.types.units import SECOND
 
 
 class PlansAreTheirModel(RuleBasedStateMachine):
-    """One stream, one consumer, requests that wait; each decision is carried out at once."""
+    """One stream, one consumer and its waiting requests. Each decision is carried out at once."""
 
     @initialize(
         policy=st.sampled_from(["overflow", "overflow", "none", "pinned_client", "prioritized"]),
@@ -40,7 +40,7 @@ class PlansAreTheirModel(RuleBasedStateMachine):
         other=st.booleans(),
     )
     def ask(self, batch: int, expires: int, wish: int, *, no_wait: bool, other: bool) -> None:
-        """Let a request join those that wait, with what the policy lets it say of itself."""
+        """Add a pull request with the options that the policy allows."""
         pulls = self.pulls
         asking, policy = (
             Asking(f"r{len(pulls.requests)}", batch, expires, no_wait),
@@ -56,30 +56,30 @@ class PlansAreTheirModel(RuleBasedStateMachine):
 
     @rule(by=st.integers(0, 9), acks=st.sampled_from([True, True, False]))
     def answer(self, by: int, *, acks: bool) -> None:
-        """Acknowledge a pending message, or want it again."""
+        """Ack or nak a pending message."""
         pending = sorted(self.pulls.queue.consumer.ack_pending)
         if pending:
             self.pulls.answer(pending[by % len(pending)], acks=acks)
 
     @rule(seconds=st.sampled_from([0, 2, 6]))
     def pause(self, seconds: int) -> None:
-        """Pause the consumer, or let it go on."""
+        """Pause or resume the consumer."""
         self.pulls.pause(seconds)
 
     @rule(passing=st.sampled_from([SECOND // 2, SECOND, 3 * SECOND]))
     def let_time_pass(self, passing: int) -> None:
-        """Time passes, from one deadline to the next."""
+        """Advance the clock, firing each deadline in turn."""
         self.pulls.let_time_pass(passing)
 
     @rule()
     def unpin(self) -> None:
-        """Let another client be pinned."""
+        """Unpin the current client."""
         if self.pulls.queue.pin_id:
             self.pulls.unpin()
 
     @invariant()
     def each_request_gets_what_the_model_says(self) -> None:
-        """Each request has got what it had to, in this order."""
+        """Each request has received exactly what the model prescribes, in the same order."""
         assert self.pulls.heard == self.pulls.expected
         assert self.pulls.fault == ""
 
@@ -89,6 +89,6 @@ class PlansAreTheirModel(RuleBasedStateMachine):
     "CON-PRI-003", "CON-PRI-004", "CON-PRI-007", "CON-PUL-020", "CON-PAU-002",
 )  # fmt: skip
 @pytest.mark.long
-def test_plans_are_their_model() -> None:
-    """Whatever waits, and whatever is due, each request gets the messages and the status that the model names."""
+def test_pull_planner_matches_the_reference_model() -> None:
+    """Whatever is waiting or due, each request gets the messages and the status that the model prescribes."""
     run_state_machine_as_test(PlansAreTheirModel, settings=settings(stateful_step_count=30, report_multiple_bugs=False))

@@ -1,4 +1,4 @@
-"""Raft's promises under a network and disks that chance operates."""
+"""Raft's safety properties hold under random network and disk behaviour."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from tests.support.raft_watch import Watch
 
 
 class Chance:
-    """Operates a ``Net``: each step is chosen by one number."""
+    """Drives a ``Net``, choosing each step by one number."""
 
     def __init__(self, net: Net) -> None:
         self.net = net
@@ -26,7 +26,7 @@ class Chance:
         self.actions += [self.next_timer, self.next_timer, self.compact, self.rare]
 
     def step(self, choice: int) -> None:
-        """Let one thing happen."""
+        """Perform one action."""
         pick, kind = divmod(choice, len(self.actions))
         self.actions[kind](pick)
         self.watch.look()
@@ -42,7 +42,7 @@ class Chance:
             self.net.wire.pop(pick % len(self.net.wire))
 
     def repeat(self, pick: int) -> None:
-        """Deliver a message and keep it under way."""
+        """Deliver a message and keep a copy of it in flight."""
         if self.net.wire:
             self.net.deliver(self.net.wire[pick % len(self.net.wire)])
 
@@ -53,14 +53,14 @@ class Chance:
             self.net.finish_sync(waiting[pick % len(waiting)])
 
     def propose(self, _pick: int) -> None:
-        """Propose to everybody who would have it."""
+        """Propose an entry to every server that considers itself the leader."""
         self.proposals += 1
         for raft in list(self.net.rafts.values()):
             if raft.leads():
                 self.net.propose(raft.me, b"%d" % self.proposals)
 
     def next_timer(self, pick: int) -> None:
-        """Let the earliest deadline come, where the network is quiet enough for time to pass."""
+        """Fire the earliest deadline, if few enough messages are in flight for time to pass."""
         if len(self.net.wire) > 2 * len(self.net.names):
             self.deliver(pick)
             return
@@ -69,14 +69,14 @@ class Chance:
             self.net.fire(min(due)[1])
 
     def compact(self, pick: int) -> None:
-        """Let a server put a snapshot in the place of its log."""
+        """Let a server replace its log with a snapshot."""
         raft = self.net.rafts[self.net.names[pick % len(self.net.names)]]
         if pick % 8 == 0:
             raft.compact(raft.state.applied, b"state %d" % raft.state.applied)
             self.net.take(raft.me)
 
     def rare(self, pick: int) -> None:
-        """Let the power of a server fail, or its deadline come before its turn."""
+        """Cut the power of a server, or fire its deadline early."""
         name = self.net.names[pick % len(self.net.names)]
         if pick % 2:
             self.net.crash(name, keep=pick % 4 == 1)
@@ -96,8 +96,8 @@ CHOICES: Final = st.lists(st.integers(0, CHOICE_MAX), max_size=200)
 
 
 @given(CHOICES, st.sampled_from([3, 5]))
-def test_no_order_of_events_breaks_a_promise(choices: list[int], size: int) -> None:
-    """Whatever is lost, repeated, reordered or crashed, with unsynced writes gone, the four properties hold."""
+def test_safety_holds_for_any_order_of_events(choices: list[int], size: int) -> None:
+    """The four safety properties hold under loss, duplication, reordering, and crashes that drop unsynced writes."""
     driven(choices, size=size)
 
 
@@ -109,16 +109,16 @@ def long_run(seed: int, *, size: int, steps: int, rules: RaftRules | None = None
 @pytest.mark.parametrize("size", [3, 5])
 @pytest.mark.parametrize("seed", range(6))
 @pytest.mark.long
-def test_long_runs_keep_the_promises_and_get_somewhere(seed: int, size: int) -> None:
-    """Thousands of random events break nothing, and entries commit in spite of them."""
+def test_long_random_runs_stay_safe_and_commit_entries(seed: int, size: int) -> None:
+    """Thousands of random events violate no property, and entries are still committed."""
     chance = long_run(seed, size=size, steps=3_000)
     assert len(chance.watch.committed) > 4
     assert len(chance.watch.leaders) > 2
 
 
 @pytest.mark.parametrize("size", [3, 5])
-def test_a_healed_group_finds_a_leader_and_agrees(size: int) -> None:
-    """Once nothing fails any more, a group has a leader and equal logs within four election timeouts."""
+def test_healed_group_elects_a_leader_and_converges(size: int) -> None:
+    """After the faults stop, a group has a leader and equal logs within four election timeouts."""
     net = long_run(1, size=size, steps=1_000).net
     net.sync = True
     for name in list(net.waiting):
@@ -133,7 +133,7 @@ def test_a_healed_group_finds_a_leader_and_agrees(size: int) -> None:
 
 
 def test_the_same_seed_gives_the_same_run() -> None:
-    """Two runs from one seed end in the same state, to the last message under way."""
+    """Two runs with one seed end in the same state, including the messages in flight."""
     one, two = (long_run(7, size=3, steps=800) for _ in range(2))
     assert one.net.wire == two.net.wire
     for name in one.net.names:
@@ -157,7 +157,7 @@ def many_runs(rules: RaftRules) -> None:
     ids=["vote-before-sync", "ack-before-sync", "double-vote", "blind-vote"],
 )
 @pytest.mark.long
-def test_a_broken_rule_is_noticed(rules: RaftRules) -> None:
-    """A group that breaks one rule of Raft is caught by the watch, or by an assertion of its own, within a few runs."""
+def test_unsafe_raft_variants_are_detected(rules: RaftRules) -> None:
+    """Within a few runs, the safety checker or an internal assertion catches a group that breaks a rule of Raft."""
     with pytest.raises(AssertionError):
         many_runs(rules)

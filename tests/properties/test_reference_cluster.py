@@ -76,6 +76,6 @@ def play(seed: int, actual: WireCluster, steps: int) -> None:
 
 @pytest.mark.req("CLU-PLC-001", "CLU-CHG-001", "CLU-CHG-003", "CLU-CHG-005", "CLU-MET-007", "CLU-RD-002", "CLU-RD-004")
 @pytest.mark.parametrize("seed", range(8))
-def test_an_operated_cluster_settles_as_the_reference_says(seed: int) -> None:
+def test_cluster_operations_match_the_reference_model(seed: int) -> None:
     """Streams are created, scaled, moved and deleted while servers stop, start and are removed."""
     play(seed, on_cores(TAGS, seed), 20)

@@ -1,4 +1,4 @@
-"""Replicas of one group are one: the same entries make the same state, in whatever form the state or they arrive."""
+"""The same entries give every replica the same state, in whatever form the state or the entries arrive."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ names = st.sampled_from(["c", "d"])
 subjects = st.sampled_from([b"a", b"b.x", b"b.y"])
 seqs = st.integers(1, 8)
 ticks = st.integers(0, 4).map(lambda tick: tick * SECOND)
-"""Times passed since the last entry; the stamps of a group never fall."""
+"""The time since the previous entry. The timestamps of a group never decrease."""
 
 stream_configs = st.builds(
     StreamConfig,
@@ -84,7 +84,7 @@ pairs = st.sampled_from([
 @final
 @dataclass(frozen=True)
 class Send:
-    """Deliver up to ``most`` of what comes first."""
+    """Deliver up to ``most`` of the next messages."""
 
     name: str
     most: int
@@ -111,8 +111,8 @@ def messages(draw: st.DrawFn, now: int) -> Publish:
 
 @st.composite
 def consumer_entries(draw: st.DrawFn, now: int) -> ConsumerEntry:
-    """Draw anything that can be proposed to a consumer, sensible or not."""
-    seq, other = draw(seqs), draw(seqs)  # of a message, of a delivery
+    """Draw any entry that can be proposed to a consumer, whether or not it makes sense."""
+    seq, other = draw(seqs), draw(seqs)  # A stream sequence and a consumer sequence.
     choices: list[ConsumerEntry] = [
         Acknowledge(seq, other, now),
         AcknowledgeEach([seq, other], now),
@@ -143,7 +143,7 @@ KINDS: Final[st.SearchStrategy[Kind]] = st.sampled_from([
     lambda now: st.builds(Fire, seqs, st.sampled_from([b"purge", b"2030-01-01T00:00:00Z"]), st.just(now)),
     lambda now: st.builds(Configure, stream_configs.map(encode_config), st.just(now)),
 ])  # fmt: skip
-"""What makes the strategy of an entry at a time: one is made for each entry, and not all of them."""
+"""Functions that build the strategy for an entry at a given time, so that only the chosen strategy is built."""
 
 
 @st.composite
@@ -160,7 +160,7 @@ def entries(draw: st.DrawFn) -> list[GroupEntry | Send]:
 
 
 def one_by_one(entry: GroupEntry) -> Sequence[GroupEntry]:
-    """Return entries that say the same: messages in a row are judged each by itself."""
+    """Return equivalent entries in which each message of a ``Publishes`` is a separate entry."""
     return entry.messages if isinstance(entry, Publishes) else [entry]
 
 
@@ -170,7 +170,7 @@ def one_by_one(entry: GroupEntry) -> Sequence[GroupEntry]:
 def test_replicas_that_applied_the_same_prefix_are_equal(
     config: StreamConfig, log: list[GroupEntry | Send], restored_at: int
 ) -> None:
-    """Who applies entries, who applies their bytes, and who began with a snapshot have one digest (R10, R11)."""
+    """Replicas that apply entries, decode them first, or start from a snapshot have the same digest (R10, R11)."""
     first, second = Replica(config, 0, DEFAULT), Replica(config, 0, DEFAULT)
     third: Replica | None = None
     for number, step in enumerate(log):
@@ -188,8 +188,8 @@ def test_replicas_that_applied_the_same_prefix_are_equal(
 
 
 @given(log=entries(), flaw=st.integers(0, 10_000))
-def test_an_entry_cut_short_is_refused(log: list[GroupEntry | Send], flaw: int) -> None:
-    """No prefix of an entry's bytes is an entry."""
+def test_truncated_entry_is_refused(log: list[GroupEntry | Send], flaw: int) -> None:
+    """No proper prefix of an encoded entry can be decoded."""
     proposed = [step for step in log if not isinstance(step, Send)]
     data = CODEC.encode(proposed[flaw % len(proposed)])
     with pytest.raises(CorruptData):

@@ -1,4 +1,4 @@
-"""A replica, the stream with its consumers, is ``refjs.reference``, only faster."""
+"""A replica, which is a stream with its consumers, behaves like ``refjs.reference``."""
 
 from __future__ import annotations
 
@@ -70,7 +70,7 @@ choices = st.integers(0, 100)
 
 
 def consumer_config_of(given: reference.ConsumerConfig) -> ConsumerConfig:
-    """Return the configuration that says ``given``."""
+    """Return the server's configuration that corresponds to ``given``."""
     config = ConsumerConfig(
         deliver_policy=DeliverPolicy(given.deliver_policy),
         ack_policy=AckPolicy(given.ack_policy),
@@ -91,7 +91,7 @@ def consumer_config_of(given: reference.ConsumerConfig) -> ConsumerConfig:
 
 
 class ReplicaIsItsModel(RuleBasedStateMachine):
-    """Entries do to the replica, and to one that gets them as bytes, what they do to the model."""
+    """Entries have the same effect on the model, on the replica, and on a twin that receives them as bytes."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -116,7 +116,7 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
         *,
         early: bool,
     ) -> None:
-        """Begin with some stream, in which something happened already."""
+        """Start with a random stream that already has messages and consumers."""
         self.model = reference.JetStream(replace(drawn, retention=policy), T0)
         self.replica = Replica(config_of(self.model.stream.config), T0, DEFAULT)
         self.twin = self.replica.fork()
@@ -141,7 +141,7 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
         return self.replica.apply(entry)
 
     def answer(self, entry: GroupEntry) -> Reply:
-        """Apply an entry of the stream, and return what it answered."""
+        """Apply a stream entry, and return its reply."""
         outcome = self.apply(entry)
         assert not isinstance(
             outcome, Applied | BatchStored | ConsumerMade | ConsumerGone | Unexpected | PublishOutcomes
@@ -183,14 +183,14 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
             assert self.answer(DeleteMessage(seq)) == (self.model.delete_message(seq) or 1)
 
     def purge(self, subject: str, by: int, keep: int) -> None:
-        """Purge all, below some sequence, or all but some; beyond the last one too."""
+        """Purge everything, below a sequence that may be past the end, or all but the newest messages."""
         seqs = range(self.model.stream.first_seq, self.model.stream.last_seq + 4)
         wanted = (0, keep) if keep else (seqs[by % len(seqs)] if by % 3 else 0, 0)
         assert self.answer(Purge(subject.encode(), *wanted)) == self.model.purge(subject, *wanted)
 
     @rule(drawn=stream_rules, turn=st.booleans())
     def configure(self, drawn: reference.StreamConfig, *, turn: bool) -> None:
-        """Configure the stream anew; a work queue stays one (STR-CFG-006)."""
+        """Update the stream. A work queue keeps its retention policy (STR-CFG-006)."""
         policy, before = self.model.stream.config.retention, len(self.model.stored())
         if turn and policy != "workqueue":
             policy = "interest" if policy == "limits" else "limits"
@@ -211,7 +211,7 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
             self.create(name, drawn, by)
 
     def create(self, name: str, drawn: reference.ConsumerConfig, by: int) -> None:
-        """Create a consumer, or update it in what an update may change (CON-CFG-033)."""
+        """Create a consumer, or update the fields that an update may change (CON-CFG-033)."""
         known, now = self.consumers.get(name), self.model.now
         timestamps = [message.timestamp for message in self.model.stream.messages]
         given = replace(drawn, opt_start_time=[*timestamps, now, now + 1][by % (len(timestamps) + 2)])
@@ -243,7 +243,7 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
 
     @rule(name=st.sampled_from(NAMES), by=choices)
     def reset(self, name: str, by: int) -> None:
-        """Let a consumer begin anew, from where it stands or from any sequence up to the next."""
+        """Reset a consumer to its current position, or to any sequence up to the stream's next one."""
         if name in self.consumers:
             seq = by % (self.model.stream.last_seq + 2)
             skips = self.consumers[name].config.deliver_policy == "last_per_subject"
@@ -254,7 +254,7 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
 
     @rule(name=st.sampled_from(NAMES), most=st.integers(1, 4))
     def deliver(self, name: str, most: int) -> None:
-        """Deliver what comes first, unless it picked for another configuration; give up what is spent."""
+        """Deliver the next messages and give up exhausted ones. A delivery for another revision has no effect."""
         if name not in self.consumers:
             return
         model, consumer = self.consumers[name], self.replica.consumers[name]
@@ -289,12 +289,12 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
 
     @rule(name=st.sampled_from(NAMES), most=st.integers(1, 3), rounds=st.integers(1, 3))
     def neglect(self, name: str, most: int, rounds: int) -> None:
-        """Deliver and never hear of it again, until the ack wait is over."""
+        """Deliver messages and leave them unacknowledged until the ack wait expires."""
         for _ in range(rounds):
             self.deliver(name, most)
             self.let_time_pass(3 * SECOND)
 
-    # -- what clients answer ------------------------------------------------------------------------------------
+    # -- acknowledgements ---------------------------------------------------------------------------------------
 
     @rule(name=st.sampled_from(NAMES), by=choices, kind=st.sampled_from([Acknowledge, Acknowledge, Terminate]))
     def ack(self, name: str, by: int, kind: type[Acknowledge | Terminate]) -> None:
@@ -304,7 +304,7 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
             self.settle(name, kind(delivered.stream_seq, delivered.consumer_seq, self.model.now))
 
     def handle(self, name: str, by: int) -> reference.Delivery | None:
-        """Return a delivery of the consumer, mostly one of the newest; deliver first where there is none."""
+        """Return a delivery of the consumer, usually a recent one. If nothing is pending, deliver first."""
         if name not in self.consumers:
             return None
         if not self.consumers[name].ack_pending:
@@ -314,7 +314,7 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
 
     @rule(name=st.sampled_from(NAMES), ahead=st.integers(-2, 2), consumer_ahead=st.integers(-2, 2))
     def forge_ack(self, name: str, ahead: int, consumer_ahead: int) -> None:
-        """Acknowledge what perhaps never was delivered."""
+        """Acknowledge a message that may never have been delivered."""
         if name in self.consumers:
             self.deliver(name, 1)
             delivered = self.consumers[name].delivered
@@ -330,7 +330,7 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
 
     @rule(name=st.sampled_from(NAMES), by=choices, delay=st.sampled_from([None, 0, 0, 1, 2 * SECOND]))
     def refuse_or_extend(self, name: str, by: int, delay: int | None) -> None:
-        """Want a delivery again, at once or later, or be still at work."""
+        """Nak a delivery, with or without a delay, or mark it as in progress."""
         delivered = self.handle(name, by)
         if delivered is None:
             return
@@ -346,13 +346,13 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
 
     @rule(passing=st.sampled_from([1, 500 * MILLISECOND, SECOND, 3 * SECOND]))
     def let_time_pass(self, passing: int) -> None:
-        """Time passes, for the stream and for every consumer."""
+        """Advance the clock for the stream and every consumer."""
         self.model.now += passing
         self.tell_time()
 
     @rule(name=st.sampled_from(NAMES))
     def wait_for_a_deadline(self, name: str) -> None:
-        """Wait for the next ack wait to be over: nothing is due a nanosecond earlier."""
+        """Advance to the next ack deadline, and check that nothing is due a nanosecond earlier."""
         self.deliver(name, 1)
         deadlines = [due for c in self.consumers.values() for due in c.timers().values()]
         if deadlines and min(deadlines) > self.model.now:
@@ -364,7 +364,7 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
             self.tell_time()
 
     def tell_time(self) -> None:
-        """Tell everybody how late it is."""
+        """Apply the current time to the stream and every consumer."""
         now = self.model.now
         assert self.answer(Expire(now)) == copy(self.model.stream).expire(now)
         before = {name: set(consumer.exhausted) for name, consumer in self.consumers.items()}
@@ -379,7 +379,7 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
 
     @rule(which=st.booleans())
     def restore(self, *, which: bool) -> None:
-        """Go on with a copy made from a snapshot."""
+        """Continue with a copy that was restored from a snapshot."""
         if which:
             self.replica = self.replica.fork()
         else:
@@ -389,21 +389,21 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
 
     @invariant()
     def stream_agrees(self) -> None:
-        """The stream holds what the model's does: retention let go what it had to, and nothing else (W1, W2)."""
+        """The stream has the model's messages, so retention removed exactly what it had to (W1, W2)."""
         state, model = self.replica.stream.state(), self.model.stream
         assert [m.seq for m in self.replica.stream.store.messages()] == [m.seq for m in model.messages]
         assert (state.first_seq, state.last_seq) == (model.first_seq, model.last_seq)
 
     @invariant()
     def consumers_agree(self) -> None:
-        """Every consumer stands where its model stands."""
+        """Every consumer has the same state as its model."""
         assert sorted(self.replica.consumers) == sorted(self.consumers)
         for name, model in self.consumers.items():
             assert image_of(self.replica.consumers[name]) == image_of_model(model)
 
     @invariant()
     def promises_are_kept(self) -> None:
-        """What was seen from outside keeps C2, C3 and C5."""
+        """The externally visible behaviour satisfies C2, C3 and C5."""
         for name, watch in self.watched.items():
             watch.check(self.consumers[name])
 
@@ -415,7 +415,7 @@ class ReplicaIsItsModel(RuleBasedStateMachine):
 
 
 class Watch:
-    """What somebody sees who only reads deliveries and infos of one consumer."""
+    """The view of a client that sees only the deliveries and the info of one consumer."""
 
     def __init__(self, model: ConsumerModel) -> None:
         self.deliveries: list[reference.Delivery] = []
@@ -425,13 +425,13 @@ class Watch:
         self.delivered = model.delivered
 
     def about_to_deliver(self, model: ConsumerModel, seqs: list[int]) -> None:
-        """New messages leave room for max_ack_pending (C5)."""
+        """Check that new deliveries stay within max_ack_pending (C5)."""
         new = [seq for seq in seqs if seq not in model.ack_pending]
         limited = model.config.ack_policy != "none" and model.config.max_ack_pending > 0
         assert not new or not limited or len(model.ack_pending) + len(new) <= model.config.max_ack_pending
 
     def note(self, deliveries: list[reference.Delivery]) -> None:
-        """Deliveries count on without a gap (C2), and new messages come in stream order (C1)."""
+        """Check that consumer sequences have no gaps (C2), and that new messages arrive in stream order (C1)."""
         for delivered in deliveries:
             self.deliveries.append(delivered)
             assert delivered.consumer_seq == len(self.deliveries)
@@ -442,7 +442,7 @@ class Watch:
                 self.newest = delivered.stream_seq
 
     def check(self, model: ConsumerModel) -> None:
-        """The floor and the place never move back, and the floor is below what is pending (C3)."""
+        """Check that the ack floor and position never decrease, and that the floor is below all pending (C3)."""
         assert model.ack_floor[0] >= self.floor[0]
         assert model.ack_floor[1] >= self.floor[1]
         assert model.delivered >= self.delivered
@@ -451,7 +451,7 @@ class Watch:
 
 
 def image_of(consumer: Consumer) -> dict[str, object]:
-    """Return all that there is to know about a consumer, as a value."""
+    """Return the complete state of a consumer as a comparable value."""
     return {
         "next": consumer.next_seq,
         "first": list(consumer.first),
@@ -467,7 +467,7 @@ def image_of(consumer: Consumer) -> dict[str, object]:
 
 
 def image_of_model(model: ConsumerModel) -> dict[str, object]:
-    """Return the same of a model."""
+    """Return the state of a model in the same form."""
     return {
         "next": model.next_seq,
         "first": model.initial,
@@ -492,6 +492,6 @@ def image_of_model(model: ConsumerModel) -> dict[str, object]:
     "CON-RST-001", "CON-RST-003", "STR-ROL-005",
 )  # fmt: skip
 @pytest.mark.long
-def test_the_replica_is_its_model() -> None:
-    """Whatever happens to a stream and its consumers, they stand where the model stands, and so do their copies."""
+def test_replica_matches_the_reference_model() -> None:
+    """After any operations, a stream, its consumers and their copies have the same state as the model."""
     run_state_machine_as_test(ReplicaIsItsModel, settings=settings(stateful_step_count=30, report_multiple_bugs=False))

@@ -1,4 +1,4 @@
-"""An account's routes are those of its subscriptions, however they were remembered."""
+"""An account's routes match its subscriptions, whatever has been cached."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ queues = st.sampled_from([b"", b"", b"q", b"r"])
 
 
 class RoutesAreTheSubscriptions(RuleBasedStateMachine):
-    """After any subscriptions and their ends, each route names exactly those whose pattern matches."""
+    """After any subscribes and unsubscribes, each route has exactly the subscriptions whose pattern matches."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -38,12 +38,12 @@ class RoutesAreTheSubscriptions(RuleBasedStateMachine):
 
     @rule(literal=wild_literals)
     def ask(self, literal: bytes) -> None:
-        """Ask about a subject, and from now on after every step."""
+        """Add a subject to those that are looked up after every step."""
         self.asked[literal] = None
 
     @invariant()
     def routes_agree(self) -> None:
-        """Every route has the subscriptions that the definition gives it, each group whole."""
+        """Every route has exactly the matching subscriptions, and each queue group is complete."""
         for literal in self.asked:
             expected = [each for each in self.subscriptions if matches(each.subject, literal)]
             route = self.account.route(literal)

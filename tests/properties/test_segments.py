@@ -1,4 +1,4 @@
-"""What was put into a log in segments is read again by its place, wherever reading ahead ends."""
+"""Each record of a segmented log can be read by its position, wherever the read-ahead buffer ends."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ from refjs.storage.records import OVERHEAD
 from refjs.storage.segments import Segments
 
 AHEAD: Final = 4 << 10, 64 << 10
-"""How many bytes are read at least where somebody asks for one place, and where somebody goes on."""
+"""The minimum read sizes for a single lookup and for sequential reading."""
 SIZES: Final = st.integers(0, 40) | st.sampled_from(AHEAD).flatmap(lambda size: st.integers(size - 70, size + 5))
 
 _OFFSET: Final = (1 << SEGMENT_SHIFT) - 1
 
 
 def filled(sizes: list[int], *, roll_after: int) -> tuple[MemoryDisk, Segments, dict[int, bytes]]:
-    """Return a log with pieces of ``sizes`` bytes, by place; the last of them are still to be written."""
+    """Return a log with records of ``sizes`` bytes, and the records by position. The last ones are not yet flushed."""
     disk = MemoryDisk()
     segments = Segments(disk, "s")
     segments.open()
@@ -35,16 +35,16 @@ def filled(sizes: list[int], *, roll_after: int) -> tuple[MemoryDisk, Segments, 
 
 
 @given(st.lists(SIZES, min_size=1, max_size=8), st.integers(0, 8), st.data())
-def test_every_piece_is_read_again(sizes: list[int], roll_after: int, data: st.DataObject) -> None:
-    """In whatever order somebody asks, each place has what was put there."""
+def test_records_are_read_back_in_any_order(sizes: list[int], roll_after: int, data: st.DataObject) -> None:
+    """Each position returns the record that was written there, in any order of reads."""
     _, segments, pieces = filled(sizes, roll_after=roll_after)
     for position in data.draw(st.permutations([*pieces, *pieces])):
         assert segments.read(position) == (0, pieces[position])
 
 
 @given(st.lists(SIZES, min_size=1, max_size=4), st.data())
-def test_a_damaged_piece_is_lost_and_no_other(sizes: list[int], data: st.DataObject) -> None:
-    """A piece of which one byte is another one, or which is cut off, is told as lost; the others are there."""
+def test_only_the_damaged_record_is_lost(sizes: list[int], data: st.DataObject) -> None:
+    """A corrupt or truncated record is reported as lost, and the other records can still be read."""
     disk, segments, pieces = filled(sizes, roll_after=len(sizes))
     position = data.draw(st.sampled_from([*pieces]))
     name, begin = segments.name(1), position & _OFFSET
@@ -61,8 +61,8 @@ def test_a_damaged_piece_is_lost_and_no_other(sizes: list[int], data: st.DataObj
 
 
 @given(st.lists(st.integers(0, 40), min_size=3, max_size=7), st.data())
-def test_a_damaged_file_keeps_its_torn_tail(sizes: list[int], data: st.DataObject) -> None:
-    """All is read but the damaged entry and the one that a crash cut off, and the file stays as it was found."""
+def test_corrupt_file_with_a_torn_tail_is_read_but_not_modified(sizes: list[int], data: st.DataObject) -> None:
+    """All entries but the damaged one and the one torn by a crash are read, and the file is left unchanged."""
     disk = MemoryDisk()
     segments = Segments(disk, "s")
     segments.open()

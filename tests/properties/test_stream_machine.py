@@ -1,4 +1,4 @@
-"""The stream is the list of messages of ``refjs.reference.stream``, only faster."""
+"""A stream behaves like the list of messages in ``refjs.reference.stream``."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ CREATED = 1_000 * SECOND
 
 
 def digest_of(stream: Stream) -> bytes:
-    """Return what stands for the state of ``stream``."""
+    """Return the digest of the state of ``stream``."""
     writer = Writer()
     write_stream(writer, stream)
     return digest(writer.done())
@@ -50,9 +50,9 @@ def shelved(stream: Stream) -> Stream:
 
 
 class StreamIsAList(RuleBasedStateMachine):
-    """Any entries in any order do to the stream, and to a copy that gets them as bytes, what they do to the model.
+    """Any entries in any order have the same effect on the model, the stream, and a twin that receives them as bytes.
 
-    The copy has its messages on a shelf, some of the time.
+    The twin keeps its messages on disk some of the time.
     """
 
     def __init__(self) -> None:
@@ -75,7 +75,7 @@ class StreamIsAList(RuleBasedStateMachine):
     # -- entries ------------------------------------------------------------------------------------------------
 
     def apply(self, entry: StreamEntry, *, wanted: bool = True) -> Reply:
-        """Apply ``entry`` to the stream and, from its bytes, to the twin; return what both answer."""
+        """Apply ``entry`` to the stream and, from its bytes, to the twin. Return the reply, which both must give."""
         codec = GroupCodec()
         data = codec.encode(entry)
         copy = codec.decode(data)
@@ -92,12 +92,12 @@ class StreamIsAList(RuleBasedStateMachine):
 
     @rule(keep=st.integers(0, 3))
     def spill_to_disk(self, keep: int) -> None:
-        """Put messages of the twin on its shelf: nobody can tell."""
+        """Write messages of the twin to disk, which must have no visible effect."""
         paging.spill_to_disk(self.twin.store, keep)
 
     @rule(data=st.data(), wanted=st.sampled_from([True, True, True, False]))
     def publish(self, data: st.DataObject, *, wanted: bool) -> None:
-        """Offer a message; ask first what would become of it, which changes nothing."""
+        """Publish a message, after a dry run that must not change the state."""
         offer = data.draw(offers(self.model, self.now))
         before = digest_of(self.stream)
         foreseen = self.stream.check(entry_of(offer))
@@ -110,18 +110,18 @@ class StreamIsAList(RuleBasedStateMachine):
 
     @rule(passing=st.sampled_from([1, 1 * MILLISECOND, 500 * MILLISECOND, SECOND, 2 * SECOND, 7 * SECOND]))
     def let_time_pass(self, passing: int) -> None:
-        """Nothing happens for a while, and then it is noticed how late it is."""
+        """Advance the clock and expire messages."""
         self.now += passing
         assert self.apply(Expire(self.now)) == self.model.expire(self.now)
 
     @rule(passing=st.sampled_from([1, 999 * MILLISECOND, SECOND]))
     def let_time_pass_unnoticed(self, passing: int) -> None:
-        """The next entry comes later."""
+        """Advance the clock without expiring messages."""
         self.now += passing
 
     @rule()
     def wait_for_the_deadline(self) -> None:
-        """Wake up exactly when something grows too old, and not a nanosecond earlier."""
+        """Advance to the next expiry, and check that nothing expires a nanosecond earlier."""
         deadline = self.model.next_deadline()
         if deadline is not None and deadline > self.now:
             assert self.apply(Expire(deadline - 1)) == self.model.expire(deadline - 1) == 0
@@ -132,7 +132,7 @@ class StreamIsAList(RuleBasedStateMachine):
 
     @rule(subject=st.sampled_from(PATTERNS), seq=st.integers(0, 4), keep=st.integers(1, 3), by=st.integers(0, 2))
     def purge(self, subject: str, seq: int, keep: int, by: int) -> None:
-        """Purge all, below a sequence near the stored ones or behind the last, or all but the newest."""
+        """Purge everything, below a sequence near or after the stored ones, or all but the newest messages."""
         wanted = (0, 0) if by == 0 else (max(self.model.first_seq + seq - 1, 0), 0) if by == 1 else (0, keep)
         verdict = self.apply(Purge(subject.encode(), *wanted))
         assert verdict == self.model.purge(subject, *wanted)
@@ -147,7 +147,7 @@ class StreamIsAList(RuleBasedStateMachine):
 
     @rule(beyond=st.integers(1, 3))
     def purge_beyond(self, beyond: int) -> None:
-        """Purge to a sequence that was never given."""
+        """Purge up to a sequence that has not been assigned yet."""
         seq = self.model.last_seq + beyond
         assert self.apply(Purge(b"", seq, 0)) == self.model.purge("", seq, 0)
 
@@ -160,7 +160,7 @@ class StreamIsAList(RuleBasedStateMachine):
 
     @rule(drawn=rules, sealed=st.sampled_from([False] * 9 + [True]))
     def configure(self, drawn: StreamConfig, *, sealed: bool) -> None:
-        """Put another configuration in force; what an update may not change stays (STR-UPD-003)."""
+        """Update the configuration, keeping the fields that an update may not change (STR-UPD-003)."""
         old = self.model.config
         given = replace(
             drawn,
@@ -175,7 +175,7 @@ class StreamIsAList(RuleBasedStateMachine):
 
     @rule(which=st.booleans())
     def restore(self, *, which: bool) -> None:
-        """Go on with a copy made from a snapshot, in the place of either."""
+        """Replace the stream or the twin with a copy that was restored from a snapshot."""
         if which:
             self.stream = fork(self.stream)
         else:
@@ -224,13 +224,13 @@ class StreamIsAList(RuleBasedStateMachine):
 
     @invariant()
     def sequences_stand_for_one_message(self) -> None:
-        """What was once read at a sequence is read there again, or nothing is (P2)."""
+        """A sequence that has been read returns the same message or none (P2)."""
         for message in self.stream.store.messages():
             assert self.read.setdefault(message.seq, message.body) == message.body
 
     @invariant()
     def digest_stands_for_the_state(self) -> None:
-        """The twin has the same digest; the same state always has it, and another state never does."""
+        """The twin has the same digest. Equal states have equal digests, and different states have different ones."""
         found = digest_of(self.stream)
         assert digest_of(self.twin) == found
         key = (*state_of(self.model), self.last_accepted, self.stream.timestamp)
@@ -254,6 +254,6 @@ class StreamIsAList(RuleBasedStateMachine):
     "STR-CFG-011",
 )  # fmt: skip
 @pytest.mark.long
-def test_the_stream_is_a_list() -> None:
-    """Whatever entries arrive, the stream answers and holds what the model does, and so do its copies."""
+def test_stream_matches_the_reference_model() -> None:
+    """After any entries, the stream and its copies have the same replies and messages as the model."""
     run_state_machine_as_test(StreamIsAList, settings=settings(stateful_step_count=40, report_multiple_bugs=False))

@@ -1,4 +1,4 @@
-"""The laws of subjects: the definitions against a regular expression and against each other."""
+"""The subject functions agree with a regular expression and with each other."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def as_regex(pattern: bytes) -> re.Pattern[bytes]:
 
 @pytest.mark.req("PRO-SUB-001", "PRO-SUB-003")
 @given(patterns, wild_literals)
-def test_matches_is_the_regular_expression(pattern: bytes, literal: bytes) -> None:
+def test_matching_agrees_with_a_regular_expression(pattern: bytes, literal: bytes) -> None:
     """A pattern matches exactly the subjects that its regular expression matches."""
     assert matches(pattern, literal) == (as_regex(pattern).fullmatch(literal) is not None)
 
@@ -44,7 +44,7 @@ def test_matches_is_the_regular_expression(pattern: bytes, literal: bytes) -> No
 @example(b"")
 @example(b".")
 @example(b">.a")
-def test_kinds_of_subjects(subject: bytes) -> None:
+def test_literal_and_pattern_validity_follow_the_grammar(subject: bytes) -> None:
     """A literal is a pattern without wildcards; a pattern has neither an empty token nor a ``>`` before the last."""
     assert is_valid_literal(subject) == (is_valid_pattern(subject) and not has_wildcards(subject))
     parts = subject.split(b".")
@@ -52,7 +52,7 @@ def test_kinds_of_subjects(subject: bytes) -> None:
 
 
 @given(literals)
-def test_a_literal_matches_itself_alone(literal: bytes) -> None:
+def test_literal_subject_is_valid_and_matches_itself(literal: bytes) -> None:
     """A literal subject, read as a pattern, matches itself."""
     assert is_valid_literal(literal)
     assert matches(literal, literal)
@@ -60,22 +60,22 @@ def test_a_literal_matches_itself_alone(literal: bytes) -> None:
 
 @pytest.mark.req("PRO-SUB-009")
 @given(_small_patterns, _small_patterns)
-def test_collides_means_a_common_literal(first: bytes, second: bytes) -> None:
-    """Two patterns collide exactly if one of all short literals matches both, whichever is named first."""
+def test_patterns_collide_iff_some_subject_matches_both(first: bytes, second: bytes) -> None:
+    """Two patterns collide, in either order, exactly if some short literal matches both."""
     common = any(matches(first, literal) and matches(second, literal) for literal in _UNIVERSE)
     assert collides(first, second) == common
     assert collides(second, first) == common
 
 
 @given(_small_patterns, _small_patterns)
-def test_subset_means_no_literal_outside(inner: bytes, outer: bytes) -> None:
-    """A pattern is within another exactly if none of all short literals matches the first alone."""
+def test_pattern_is_a_subset_iff_no_subject_matches_only_it(inner: bytes, outer: bytes) -> None:
+    """A pattern is a subset of another exactly if no short literal matches only the first."""
     outside = any(matches(inner, literal) and not matches(outer, literal) for literal in _UNIVERSE)
     assert is_subset(inner, outer) == (not outside)
 
 
 @given(patterns, patterns, patterns)
-def test_order_of_subsets(first: bytes, second: bytes, third: bytes) -> None:
+def test_subset_is_reflexive_transitive_and_implies_collision(first: bytes, second: bytes, third: bytes) -> None:
     """Being a subset is reflexive and transitive, and implies a collision."""
     assert is_subset(first, first)
     if is_subset(first, second):
@@ -102,6 +102,6 @@ def test_order_of_subsets(first: bytes, second: bytes, third: bytes) -> None:
         (b"", False),
     ],
 )
-def test_configured_subjects(subject: bytes, valid: bool) -> None:  # noqa: FBT001
-    """A configuration takes patterns without blanks, and leaves the other control bytes alone."""
+def test_config_subjects_reject_whitespace_but_allow_other_bytes(subject: bytes, valid: bool) -> None:  # noqa: FBT001
+    """A configuration accepts valid patterns without whitespace, even if they contain other control bytes."""
     assert is_valid_config_subject(subject) == valid

@@ -1,4 +1,4 @@
-"""The tree of stored subjects is a dict that can also be asked by pattern."""
+"""The tree of stored subjects behaves like a dict that also supports lookups by pattern."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ class SubjectTreeIsADict(RuleBasedStateMachine):
 
     @rule(subject=literals, value=st.integers())
     def set(self, subject: bytes, value: int) -> None:
-        """Give a subject a value, perhaps another one."""
+        """Set or replace the value of a subject."""
         self.tree.set(subject, value)
         self.expected[subject] = value
 
     @rule(choice=st.integers(0, 50))
     def delete(self, choice: int) -> None:
-        """Take a subject away."""
+        """Delete a subject."""
         if self.expected:
             subject = list(self.expected)[choice % len(self.expected)]
             self.tree.delete(subject)
@@ -34,13 +34,13 @@ class SubjectTreeIsADict(RuleBasedStateMachine):
 
     @rule(subject=literals)
     def get(self, subject: bytes) -> None:
-        """Ask for one subject."""
+        """Look up one subject."""
         assert self.tree.get(subject) == self.expected.get(subject)
         assert (subject in self.tree) == (subject in self.expected)
 
     @rule(pattern=st.one_of(patterns, literals))
     def ask(self, pattern: bytes) -> None:
-        """Ask for the subjects of a pattern."""
+        """Look up the subjects that match a pattern."""
         found = list(self.tree.items_matching(pattern))
         assert sorted(found) == sorted(item for item in self.expected.items() if matches(pattern, item[0]))
         assert not self.tree.is_covered_by(pattern) or len(found) == len(self.expected)
@@ -58,8 +58,8 @@ class SubjectTreeIsADict(RuleBasedStateMachine):
 TestSubjectTree = SubjectTreeIsADict.TestCase
 
 
-def test_order_is_that_of_insertion_within_a_node() -> None:
-    """Below each prefix, subjects that end come before those that go on, both in the order they were first set."""
+def test_subjects_under_one_prefix_are_listed_in_insertion_order() -> None:
+    """Under each prefix, subjects that end there come before longer ones. Both are in order of first insertion."""
     tree: SubjectTree[int] = SubjectTree()
     for value, subject in enumerate([b"b.x.1", b"b.2", b"a.2", b"b.1", b"a.1", b"b.x.0"]):
         tree.set(subject, value)
@@ -67,8 +67,8 @@ def test_order_is_that_of_insertion_within_a_node() -> None:
     assert [subject for subject, _ in tree.items_matching(b">")] == [b"b.2", b"b.1", b"b.x.1", b"b.x.0", b"a.2", b"a.1"]
 
 
-def test_a_pattern_that_covers_all_subjects_is_told_at_once() -> None:
-    """A bucket's watcher has no million keys counted; a subject beside the prefix or an empty token undoes it."""
+def test_tree_detects_a_pattern_that_covers_all_subjects() -> None:
+    """This spares a KV watcher from counting every key. A subject outside the prefix or an empty token prevents it."""
     tree: SubjectTree[int] = SubjectTree()
     for subject in (b"a.b.c", b"a.b.d.e"):
         tree.set(subject, 0)

@@ -1,4 +1,4 @@
-"""Transforms against their meaning: what a destination of each kind must make of any subject."""
+"""Each kind of subject transform gives the specified result for any subject."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ def _transform(source: bytes, destination: bytes) -> Transform:
 
 @pytest.mark.req("STR-TRF-001", "STR-TRF-002")
 @given(patterns, wild_literals)
-def test_wildcards_rebuild_the_subject(pattern: bytes, subject: bytes) -> None:
-    """A destination that puts every wildcard back where it stood changes no subject, and applies where it matches."""
+def test_identity_transform_leaves_matching_subjects_unchanged(pattern: bytes, subject: bytes) -> None:
+    """A destination that keeps every wildcard in place changes no subject, and applies only to matching subjects."""
     index = 0
     rebuilt: list[bytes] = []
     for token in pattern.split(b"."):
@@ -49,7 +49,7 @@ def test_partitions_are_stable_and_in_range(pattern: bytes, subject: bytes, coun
 
 @pytest.mark.req("STR-TRF-002", "STR-TRF-003")
 @given(_tokens, st.integers(-2, 12))
-def test_cuts_keep_every_byte(token: bytes, size: int) -> None:
+def test_split_and_slice_keep_every_byte_in_order(token: bytes, size: int) -> None:
     """Splitting and slicing keep all bytes in order; left and right are the ends of the two splits."""
     cuts = {
         name: _transform(b"*", b"{{%b(1,%d)}}" % (name, size)).rewrite(token, Rng(0))
@@ -67,7 +67,7 @@ def test_cuts_keep_every_byte(token: bytes, size: int) -> None:
 
 @pytest.mark.req("STR-TRF-006")
 @given(_tokens)
-def test_split_drops_what_is_empty(token: bytes) -> None:
+def test_split_drops_empty_tokens(token: bytes) -> None:
     """A split gives the pieces between delimiters, none of them empty."""
     found = _transform(b"*", b"{{split(1,-)}}").rewrite(token, Rng(0))
 
@@ -78,8 +78,8 @@ def test_split_drops_what_is_empty(token: bytes) -> None:
 @given(
     st.binary(max_size=6), st.lists(st.sampled_from([b"{{", b"}}", b"left", b"(", b")", b"1", b",", b".", b"$", b">"]))
 )
-def test_any_bytes_are_read(source: bytes, pieces: list[bytes]) -> None:
-    """Whatever stands in a transform is either read or refused with a text."""
+def test_arbitrary_transform_is_parsed_or_refused(source: bytes, pieces: list[bytes]) -> None:
+    """Any source and destination are either parsed or refused with an error message."""
     transform = parse_transform(source, b"".join(pieces))
 
     assert isinstance(transform, Transform) or transform.startswith("invalid")

@@ -1,4 +1,4 @@
-"""What waits, for messages, acknowledgements or the time, waits as in a plain list; only faster."""
+"""The pull queue, the pending set and the timers behave like naive lists and dicts."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ times = st.integers(1, SOON)
 
 
 class RequestsWaitInLine(RuleBasedStateMachine):
-    """The queue holds, serves and wakes requests as a list of them does that is searched from end to end."""
+    """The queue holds, serves and wakes requests like a list that is searched linearly."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -43,7 +43,7 @@ class RequestsWaitInLine(RuleBasedStateMachine):
     @precondition(lambda self: self.line)
     @rule()
     def serve(self) -> None:
-        """Give the first one a message."""
+        """Deliver a message to the first request."""
         request = self.line.pop(0)
         assert self.queue.head() is request
         self.queue.serve(request, 10)
@@ -54,7 +54,7 @@ class RequestsWaitInLine(RuleBasedStateMachine):
     @precondition(lambda self: self.served)
     @rule()
     def give_back(self) -> None:
-        """Take the last message back; who was sent away meanwhile wants it no more."""
+        """Take back the last message. A request that was dropped meanwhile no longer wants it."""
         request = self.served.pop()
         if request.batch <= 0:
             self.line.insert(0, request)
@@ -63,20 +63,20 @@ class RequestsWaitInLine(RuleBasedStateMachine):
     @precondition(lambda self: self.line)
     @rule()
     def serve_in_vain(self) -> None:
-        """Take a message back before anything else is asked."""
+        """Deliver a message and take it back at once."""
         self.serve()
         self.give_back()
 
     @precondition(lambda self: self.line)
     @rule(choice=st.integers(0, 20))
     def drop(self, choice: int) -> None:
-        """Send somebody away."""
+        """Drop a request."""
         request = self.line.pop(choice % len(self.line))
         self.queue.drop(request)
 
     @rule(reply=st.sampled_from([b"a", b"b"]))
     def heard(self, reply: bytes) -> None:
-        """Let something go to an inbox."""
+        """Note that a message was sent to an inbox."""
         self.queue.heard(reply, self.now)
         for request in self.line:
             if request.heartbeat and request.reply == reply:
@@ -84,7 +84,7 @@ class RequestsWaitInLine(RuleBasedStateMachine):
 
     @rule(duration=times)
     def pass_time(self, duration: int) -> None:
-        """Let time pass: who is due is told once."""
+        """Advance the clock, and check that each due request is returned once."""
         self.now += duration
         due = [request for request in self.line if 0 < request.next_deadline() <= self.now]
         while (request := self.queue.take_due(self.now)) is not None:
@@ -98,7 +98,7 @@ class RequestsWaitInLine(RuleBasedStateMachine):
 
     @invariant()
     def agree(self) -> None:
-        """Both hold the same, in the same order, with the same deadline."""
+        """The queue and the model have the same requests, order and next deadline."""
         assert self.queue.all() == self.line
         assert len(self.queue) == len(self.line)
         assert self.queue.wanted == sum(max(request.batch, 0) for request in self.line)
@@ -109,7 +109,7 @@ class RequestsWaitInLine(RuleBasedStateMachine):
 
 
 class DeliveriesWaitForAcks(RuleBasedStateMachine):
-    """The unsettled messages and their deadlines are those of a plain dict."""
+    """The pending messages and their deadlines match a plain dict."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -127,13 +127,13 @@ class DeliveriesWaitForAcks(RuleBasedStateMachine):
         self.deadlines[self.last] = self.now + wait
 
     def chosen(self, choice: int) -> int:
-        """Return one of the unsettled sequences."""
+        """Return one of the pending sequences."""
         return list(self.deadlines)[choice % len(self.deadlines)]
 
     @precondition(lambda self: self.deadlines)
     @rule(choice=st.integers(0, 20))
     def settle(self, choice: int) -> None:
-        """Settle a message."""
+        """Acknowledge a message."""
         seq = self.chosen(choice)
         self.pending.remove(seq)
         del self.deadlines[seq]
@@ -142,7 +142,7 @@ class DeliveriesWaitForAcks(RuleBasedStateMachine):
     @precondition(lambda self: self.deadlines)
     @rule(choice=st.integers(0, 20), wait=times, again=st.booleans())
     def extend(self, choice: int, wait: int, again: bool) -> None:  # noqa: FBT001 (hypothesis gives it by name)
-        """Give a message another deadline, perhaps because it goes out again."""
+        """Give a message a new deadline, with or without redelivering it."""
         seq = self.chosen(choice)
         if again:
             self.pending.restart(seq, self.now + wait)
@@ -161,7 +161,7 @@ class DeliveriesWaitForAcks(RuleBasedStateMachine):
 
     @rule(duration=times)
     def pass_time(self, duration: int) -> None:
-        """Let time pass and queue what it makes due."""
+        """Advance the clock, and queue the messages whose deadlines have passed."""
         self.now += duration
         late = sorted(seq for seq, at in self.deadlines.items() if at <= self.now and seq not in self.due)
         assert self.pending.expired(self.now) == late
@@ -171,7 +171,7 @@ class DeliveriesWaitForAcks(RuleBasedStateMachine):
 
     @invariant()
     def agree(self) -> None:
-        """Both hold the same, with the same deadline."""
+        """The set and the model have the same messages and deadlines."""
         self.pending.check_invariants()
         assert {seq: pending.deadline for seq, pending in self.pending.items()} == self.deadlines
         assert list(self.pending.due()) == list(self.due)
@@ -182,7 +182,7 @@ class DeliveriesWaitForAcks(RuleBasedStateMachine):
 
 
 class TimersRingInOrder(RuleBasedStateMachine):
-    """Alarms ring by deadline, those of one time in the order in which they were set."""
+    """Timers fire by deadline, and timers with the same deadline fire in the order in which they were set."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -193,12 +193,12 @@ class TimersRingInOrder(RuleBasedStateMachine):
         self.wanted: dict[int, int] = {}  # in the order in which they were set
 
     def bell(self, number: int) -> Callable[[int], None]:
-        """Return what notes that this one rang."""
+        """Return a callback that records that this timer fired."""
         return lambda _: self.rung.append(number)
 
     @rule(number=st.integers(0, 3), after=times | st.none())
     def set(self, number: int, after: int | None) -> None:
-        """Set an alarm, or none."""
+        """Set or cancel a timer."""
         deadline = None if after is None else self.now + after
         self.timers.set(self.alarms[number], deadline)
         if self.wanted.get(number) != deadline:
@@ -208,7 +208,7 @@ class TimersRingInOrder(RuleBasedStateMachine):
 
     @rule(duration=times)
     def pass_time(self, duration: int) -> None:
-        """Let time pass and ring."""
+        """Advance the clock and fire the due timers."""
         self.now += duration
         due = sorted((number for number, at in self.wanted.items() if at <= self.now), key=self.wanted.__getitem__)
         self.rung.clear()

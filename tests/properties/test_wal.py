@@ -1,4 +1,4 @@
-"""The log on a disk keeps what it promised, and says what it lost."""
+"""The write-ahead log keeps what it has made durable, and reports what it has lost."""
 
 from __future__ import annotations
 
@@ -40,16 +40,16 @@ def recovered(disk: Disk) -> Recovery:
 
 
 @given(RECORDS, st.integers(1, 1000), st.binary(max_size=5))
-def test_what_was_appended_is_recovered(records: list[bytes], first_index: int, preface: bytes) -> None:
-    """A whole file gives back its records, the index of the first and the preface before it."""
+def test_appended_records_are_recovered(records: list[bytes], first_index: int, preface: bytes) -> None:
+    """An intact file returns its records, the index of the first record and the checkpoint before it."""
     found = recovered(written(records, first_index=first_index, checkpoint=preface))
     expected = preface if first_index > 1 else b""
     assert found == Recovery(first_index, expected, records, None, 0, missing=False)
 
 
 @given(RECORDS, st.data())
-def test_a_file_cut_anywhere_is_torn_and_not_damaged(records: list[bytes], data: st.DataObject) -> None:
-    """A file cut at any byte behind its header, zeros following or not, holds a prefix and is no damage."""
+def test_truncated_file_is_a_torn_tail_and_not_corruption(records: list[bytes], data: st.DataObject) -> None:
+    """A file that is cut anywhere after its header, with or without trailing zeros, gives a prefix and no damage."""
     disk = written(records)
     whole = disk.read(NAME)
     header = len(whole) - sum(len(record) + OVERHEAD for record in records)
@@ -59,11 +59,11 @@ def test_a_file_cut_anywhere_is_torn_and_not_damaged(records: list[bytes], data:
     assert found.damage is None
     assert found.records == records[: len(found.records)]
     assert found.torn_bytes < len(disk.read(NAME)) or found.records == records[:-1] or size < len(whole)
-    assert recovered(disk) == Recovery(1, b"", found.records, None, 0, missing=False)  # the tail is cut for good
+    assert recovered(disk) == Recovery(1, b"", found.records, None, 0, missing=False)  # Recovery removed the tail.
 
 
 @given(RECORDS, st.data())
-def test_a_flipped_bit_is_damage_and_nothing_behind_it_is_read(records: list[bytes], data: st.DataObject) -> None:
+def test_flipped_bit_is_reported_and_recovery_stops_there(records: list[bytes], data: st.DataObject) -> None:
     """Wherever one bit of a complete file flips, the damage names the record and only those before it are read."""
     disk = written(records)
     whole = bytearray(disk.read(NAME))
@@ -75,12 +75,14 @@ def test_a_flipped_bit_is_damage_and_nothing_behind_it_is_read(records: list[byt
     assert found.records == records[: len(found.records)]
     assert found.damage.first_index_lost == len(found.records) + 1
     assert found.damage.at <= at
-    assert disk.read(NAME) == bytes(whole)  # nothing is deleted that could not be read
+    assert disk.read(NAME) == bytes(whole)  # Unreadable data is not deleted.
 
 
 @given(st.integers(1, 600_000), RECORDS, st.data())
-def test_a_preface_outlives_the_loss_of_a_part(size: int, records: list[bytes], data: st.DataObject) -> None:
-    """Whatever sector of a preface or of its guard is lost, all is found again, and so it stays."""
+def test_checkpoint_is_repaired_from_parity_after_losing_a_sector(
+    size: int, records: list[bytes], data: st.DataObject
+) -> None:
+    """If any sector of a checkpoint or of its parity data is lost, everything is recovered and the file is repaired."""
     checkpoint = Random(size).randbytes(size)
     disk = written(records, first_index=7, checkpoint=checkpoint)
     whole = disk.read(NAME)
@@ -94,8 +96,8 @@ def test_a_preface_outlives_the_loss_of_a_part(size: int, records: list[bytes], 
     assert disk.read(NAME)[begin:] == whole[begin:]
 
 
-def test_a_preface_that_lost_more_than_its_guard_knows_is_damaged() -> None:
-    """Nothing is made up where a preface cannot be found again; the file stays as it is."""
+def test_checkpoint_damaged_beyond_parity_repair_is_reported() -> None:
+    """A checkpoint that cannot be repaired is reported as damaged, and the file is left unchanged."""
     disk = written([b"one"], first_index=7, checkpoint=bytes(range(250)) * 100)
     whole = disk.read(NAME)
     disk.replace(NAME, whole[:14_000] + b"?" * 10_000 + whole[24_000:])
@@ -106,8 +108,8 @@ def test_a_preface_that_lost_more_than_its_guard_knows_is_damaged() -> None:
     assert disk.read(NAME) == left
 
 
-def test_a_log_of_the_first_version_is_read() -> None:
-    """A file without a guard is whole, and gets one with the next reset."""
+def test_version_1_log_is_readable_and_appendable() -> None:
+    """A file without parity data counts as intact, and gets parity data at the next reset."""
     head = Struct("<4sIQQI").pack(b"rjwl", 1, 7, 5, crc32(b"state"))
     disk = MemoryDisk()
     disk.replace(NAME, head + crc32(head).to_bytes(4, "little") + b"state" + pack(7, b"one"))
@@ -118,7 +120,7 @@ def test_a_log_of_the_first_version_is_read() -> None:
 
 
 @given(RECORDS, st.data())
-def test_a_record_out_of_its_place_is_damage(records: list[bytes], data: st.DataObject) -> None:
+def test_repeated_or_missing_record_is_reported_as_damage(records: list[bytes], data: st.DataObject) -> None:
     """A record that is repeated or left out is damage, although every checksum holds."""
     disk = written([*records, b"last"])
     whole = disk.read(NAME)
@@ -133,8 +135,8 @@ def test_a_record_out_of_its_place_is_damage(records: list[bytes], data: st.Data
 
 
 @given(RECORDS, st.data())
-def test_truncating_forgets_the_records_from_an_index_on(records: list[bytes], data: st.DataObject) -> None:
-    """After truncation the records before the index are there, and the log goes on at the index."""
+def test_truncate_removes_records_from_the_given_index(records: list[bytes], data: st.DataObject) -> None:
+    """Truncation keeps the records before the index, and the log continues at that index."""
     disk = written(records)
     index = data.draw(st.integers(1, len(records) + 1))
     wal = Wal(disk, NAME)
@@ -145,8 +147,8 @@ def test_truncating_forgets_the_records_from_an_index_on(records: list[bytes], d
 
 
 @given(RECORDS, RECORDS)
-def test_a_reset_replaces_everything(records: list[bytes], kept: list[bytes]) -> None:
-    """After a reset the file holds the preface and the records handed over, numbered from the new first index."""
+def test_reset_replaces_the_checkpoint_and_all_records(records: list[bytes], kept: list[bytes]) -> None:
+    """After a reset, the file holds the given checkpoint and records, numbered from the new first index."""
     disk = written(records)
     wal = Wal(disk, NAME)
     wal.recover()
@@ -156,8 +158,8 @@ def test_a_reset_replaces_everything(records: list[bytes], kept: list[bytes]) ->
     assert wal.size == len(disk.read(NAME))
 
 
-def test_a_log_whose_header_is_lost_begins_anew() -> None:
-    """Truncating a log whose header cannot be read keeps it aside and leaves an empty log that takes records."""
+def test_log_with_a_corrupt_header_is_set_aside_and_restarted() -> None:
+    """Truncating a log with an unreadable header sets the file aside and leaves an empty, writable log."""
     disk = written([b"one", b"two"])
     broken = b"?" + disk.read(NAME)[1:]
     disk.replace(NAME, broken)
@@ -171,8 +173,8 @@ def test_a_log_whose_header_is_lost_begins_anew() -> None:
     assert recovered(disk).records == [b"anew"]
 
 
-def test_a_missing_file_is_told_from_an_empty_log() -> None:
-    """A log that was never created, or only in zeros, is missing; one that holds no records is not."""
+def test_missing_file_is_distinguished_from_an_existing_log() -> None:
+    """A log that was never created, or that holds only zeros, is missing. A log with a valid header is not."""
     disk = MemoryDisk()
     assert recovered(disk).missing
     disk.append(NAME, bytes(100))
@@ -180,7 +182,7 @@ def test_a_missing_file_is_told_from_an_empty_log() -> None:
     assert not recovered(written([b"one"], first_index=2)).missing
 
 
-def test_a_damaged_log_is_set_aside_before_it_is_given_up() -> None:
+def test_damaged_log_is_copied_aside_before_truncation() -> None:
     """Truncating or resetting a damaged log keeps its unreadable content under another name."""
     disk = written([b"one", b"two", b"three"])
     broken = bytearray(disk.read(NAME))
@@ -239,7 +241,7 @@ class FullDisk:
         return self.inner.list(prefix)
 
 
-def test_a_refused_append_leaves_no_trace() -> None:
+def test_failed_append_leaves_no_partial_record() -> None:
     """A record that the disk refused is not in the log, and the next one takes its place."""
     disk = FullDisk(written([b"one"]))
     wal = Wal(disk, NAME)
@@ -253,7 +255,7 @@ def test_a_refused_append_leaves_no_trace() -> None:
 
 
 class TextCodec:
-    """Entries that are words."""
+    """A codec whose entries are strings."""
 
     def encode(self, entry: str) -> bytes:
         return entry.encode()
@@ -265,8 +267,8 @@ class TextCodec:
 
 
 @given(st.lists(st.text("abc"), max_size=6), st.integers(0, 6))
-def test_a_durable_log_outlives_its_server(words: list[str], compact_after: int) -> None:
-    """Entries proposed before a restart are found after it, with their indexes, behind the snapshot."""
+def test_durable_log_entries_survive_a_restart(words: list[str], compact_after: int) -> None:
+    """Entries that were proposed before a restart are found after the snapshot, with their indexes."""
     disk = MemoryDisk()
     log, entries = DurableLog.open(disk, NAME, TextCodec())
     assert entries == []
@@ -283,7 +285,7 @@ def test_a_durable_log_outlives_its_server(words: list[str], compact_after: int)
     assert log.last_index == len(words)
 
 
-def test_a_durable_log_with_a_hole_does_not_lead() -> None:
+def test_durable_log_with_lost_entries_refuses_proposals() -> None:
     """A log that has lost entries, by damage or by an unknown format, takes no new ones."""
     for disk in (written([b"one", b"?", b"three"]), written([b"one", b"two", b"three"])):
         if b"?" not in disk.read(NAME):
@@ -299,8 +301,8 @@ def test_a_durable_log_with_a_hole_does_not_lead() -> None:
 
 
 @given(st.lists(st.lists(st.binary(max_size=20), max_size=4), max_size=6))
-def test_records_gathered_are_written_together_and_in_order(turns: list[list[bytes]]) -> None:
-    """What is gathered in a turn is on the disk after its ``flush``, and not before."""
+def test_buffered_records_are_written_in_order_on_flush(turns: list[list[bytes]]) -> None:
+    """The records that are buffered in a turn are on disk after ``flush``, and not before."""
     disk = MemoryDisk()
     wal = Wal(disk, NAME)
     wal.recover()
@@ -315,8 +317,8 @@ def test_records_gathered_are_written_together_and_in_order(turns: list[list[byt
         assert Wal(disk, NAME).recover().records == kept
 
 
-def test_what_cannot_be_read_is_kept_whole() -> None:
-    """Where the disk cannot read a damaged log any more, what is put aside is the file itself, and is not cut."""
+def test_unreadable_damaged_log_is_set_aside_untruncated() -> None:
+    """If a damaged log can no longer be read, the file itself is set aside at its full length."""
     disk = written([b"%d" % number * 50 for number in range(1, 6)])
     before = disk.read(NAME)
     disk.overwrite(NAME, before.index(b"3333"), b"!")

@@ -1,7 +1,7 @@
-"""Nothing crosses accounts but by an export and a matching import: random accounts, and a naive reading of the rules.
+"""Messages cross accounts only through an export and a matching import.
 
-The naive reading walks all configurations for each message and follows what the words say; no index, no cache, no
-shared code but the definition of what a pattern matches.
+Random accounts are compared with a naive model, which applies the rules literally and walks all configurations for each
+message. The model has no index or cache, and shares only subject matching with the server.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ def _matches(pattern: str, subject: str) -> bool:
 def _expected(
     security: SecurityConfig, subscribed: list[tuple[str, str]], account: str, subject: str
 ) -> Counter[tuple[int, str]]:
-    """Return how often each subscription, by its place, receives a message, and as which subject."""
+    """Return how often each subscription, identified by its index, receives a message, and on which subject."""
     configs = {config.name: config for config in security.accounts}
 
     def received(name: str, seen: str) -> Counter[tuple[int, str]]:
@@ -64,10 +64,10 @@ def _expected(
     st.lists(st.tuples(st.sampled_from(NAMES), st.sampled_from(SUBSCRIBED)), max_size=8),
     st.lists(st.tuples(st.sampled_from(NAMES), st.sampled_from(PUBLISHED)), min_size=1, max_size=5),
 )
-def test_messages_cross_by_exports_and_imports_alone(
+def test_messages_cross_accounts_only_via_exports_and_imports(
     security: SecurityConfig, subscribed: list[tuple[str, str]], published: list[tuple[str, str]]
 ) -> None:
-    """Each message reaches exactly whom a naive reading of the configurations says, as often, by that name."""
+    """The recipients, delivery counts and subjects of each message match the naive model."""
     server = VirtualServer(BrokerOptions(security=security, jetstream=False))
     clients = {}
     for name in NAMES:
@@ -89,7 +89,7 @@ def test_messages_cross_by_exports_and_imports_alone(
 
 
 def _heard(server: VirtualServer) -> list[object]:
-    """Return what each account hears of all that is published in each, and what others want of it."""
+    """Return what each account receives when every account publishes, and the interest that others have in it."""
     accounts = server.broker.accounts.by_name
     clients = [enter(server, name, "SUB > 1") for name in NAMES if name in accounts]
     heard: list[object] = []
@@ -111,14 +111,14 @@ def _heard(server: VirtualServer) -> list[object]:
     st.lists(st.tuples(securities(), st.sets(st.sampled_from(NAMES)), st.sampled_from(("", "", *NAMES))), max_size=3),
 )
 @pytest.mark.long
-def test_reloads_leave_the_ways_that_a_start_lays(
+def test_imports_after_a_reload_match_a_fresh_start(
     first: SecurityConfig, reloads: list[tuple[SecurityConfig, set[str], str]]
 ) -> None:
-    """Whichever accounts change, go or come back, they share what they would on a server that starts so."""
+    """After accounts change, disappear or return, they share the same messages as on a freshly started server."""
     server = VirtualServer(BrokerOptions(security=first, jetstream=False))
     configs = first.accounts
     for other, changed, gone in reloads:
-        _heard(server)  # so that routes are known
+        _heard(server)  # This fills the route caches.
         configs = tuple(new if new.name in changed else old for old, new in zip(configs, other.accounts, strict=True))
         there = {config.name: config for config in configs if config.name != gone}
         server.turn(SecurityChanged(replace(first, accounts=tuple(there.values()))))

@@ -1,4 +1,4 @@
-"""Whatever a token claims, it is read or refused; no claims, and no answers of a service, harm the server."""
+"""Any JWT is either parsed or refused, and no claims or service responses can harm the server."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ SUBJECTS = st.one_of(
 
 
 def signed(kind: object, body: dict[str, object], **claims: object) -> str:
-    """Return a token of the account with whatever body."""
+    """Return a JWT with an arbitrary body, signed by the account."""
     payload = {"iss": ACCOUNT.public, "sub": USER.public, "nats": {"type": kind, "version": 2, **body}, **claims}
     return write_token(json.dumps(payload).encode(), ACCOUNT.sign)
 
@@ -79,8 +79,8 @@ def signed(kind: object, body: dict[str, object], **claims: object) -> str:
 @settings(max_examples=150)
 @given(st.sampled_from(["account", "user", "activation", "operator", "authorization_response"]), BODIES)
 @pytest.mark.long
-def test_claims_are_read_or_refused(kind: str, body: dict[str, object]) -> None:
-    """A signed token is read by whoever reads its kind, or refused as claims are."""
+def test_arbitrary_signed_claims_are_parsed_or_refused(kind: str, body: dict[str, object]) -> None:
+    """Each reader either parses a signed JWT or raises ``ClaimsError``."""
     text = signed(kind, body)
     for read in (read_user, read_activation, read_operator, read_response):
         with contextlib.suppress(ClaimsError):
@@ -96,8 +96,8 @@ def test_claims_are_read_or_refused(kind: str, body: dict[str, object]) -> None:
         st.text(), st.lists(st.text(max_size=20), min_size=3, max_size=3).map(".".join), st.binary().map(encode_part)
     )
 )
-def test_text_is_a_token_or_refused(text: str) -> None:
-    """Text of any kind is refused, unless it is a token."""
+def test_arbitrary_text_is_parsed_as_a_jwt_or_refused(text: str) -> None:
+    """Any text is either parsed as a JWT or refused with ``ClaimsError``."""
     with contextlib.suppress(ClaimsError):
         read_user(text, VERIFY)
 
@@ -134,7 +134,7 @@ PERMISSIONS = st.fixed_dictionaries(
     subscribe=PERMISSIONS,
     limits=st.dictionaries(st.sampled_from(sorted({*UNLIMITED, *JETSTREAM})), st.integers(-5, 5)),
 )
-def test_no_claims_harm_the_server(
+def test_server_keeps_serving_others_under_arbitrary_claims(
     exports: list[object],
     imports: list[object],
     mappings: dict[str, object],
@@ -142,7 +142,7 @@ def test_no_claims_harm_the_server(
     subscribe: dict[str, object],
     limits: dict[str, object],
 ) -> None:
-    """Under any claims of accounts and users the server goes on to answer others."""
+    """Whatever the claims of an account and its user are, the server still responds to other accounts."""
     bounds = {**UNLIMITED, **JETSTREAM, **limits, "wildcards": True}
     tokens = (
         (ACCOUNT.public, account_token(ACCOUNT, OPERATOR, imports=imports, mappings=mappings, limits=bounds)),

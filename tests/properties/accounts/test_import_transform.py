@@ -1,4 +1,4 @@
-"""The transforms of imports: what has one name here and another there, both ways."""
+"""Import transforms map subjects between the exporting and the importing account, in both directions."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _words = st.sampled_from([b"a", b"b", b"c"])
 
 @st.composite
 def _imports(draw: st.DrawFn) -> tuple[bytes, bytes]:
-    """Return a pattern, and another name for it with the wildcards in any order, as ``*`` or by number."""
+    """Return a pattern and a local name for it, with the wildcards in any order, written as ``*`` or by number."""
     subject = draw(patterns)
     tokens = subject.split(b".")
     count = tokens.count(b"*")
@@ -41,8 +41,10 @@ def _named(subject: bytes, to: bytes) -> Transform:
 @settings(max_examples=60, suppress_health_check=[HealthCheck.filter_too_much])
 @given(_imports(), literals, patterns)
 @pytest.mark.long
-def test_interest_covers_what_is_wanted(names: tuple[bytes, bytes], literal: bytes, wanted: bytes) -> None:
-    """Whoever wants a message by its name there has, in the words used here, interest in it and in nothing else."""
+def test_mapped_interest_matches_exactly_the_wanted_messages(
+    names: tuple[bytes, bytes], literal: bytes, wanted: bytes
+) -> None:
+    """Interest that is mapped back to the exporter matches a message only if the importer's subscription does."""
     subject, to = names
     assume(matches(subject, literal) and collides(as_pattern(to), wanted))
     there = _named(subject, to).rewrite(literal, Rng(0))
@@ -53,8 +55,8 @@ def test_interest_covers_what_is_wanted(names: tuple[bytes, bytes], literal: byt
 @pytest.mark.req("PRO-ACC-003")
 @settings(max_examples=60)
 @given(_imports(), literals)
-def test_requests_go_where_messages_come_from(names: tuple[bytes, bytes], literal: bytes) -> None:
-    """A service's request on the name that a message of a stream would have goes to that message's subject."""
+def test_service_import_transform_inverts_stream_import_transform(names: tuple[bytes, bytes], literal: bytes) -> None:
+    """A service request to the subject that a stream import produces is mapped back to the original subject."""
     subject, to = names
     assume(matches(subject, literal))
     there = _named(subject, to).rewrite(literal, Rng(0))

@@ -1,4 +1,4 @@
-"""Accounts are worlds of their own: no message crosses, whoever publishes what (PRO-ACC-001)."""
+"""Accounts are isolated: no message crosses between them, whoever publishes it (PRO-ACC-001)."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ steps = st.lists(st.one_of(subscribe, publish, publish, move), max_size=40)
 
 @dataclass
 class Person:
-    """A client, where it is, and what it subscribed to there."""
+    """A client, its current account and its subscriptions in that account."""
 
     client: VirtualClient
     account: str = ""
@@ -38,20 +38,20 @@ class Person:
     parser: ClientParser = field(default_factory=ClientParser)
 
     def move(self, account: str) -> None:
-        """Log in to another account, or to the same once more."""
+        """Log in to another account, or to the same one again."""
         self.client.send(f'CONNECT {{"verbose":false,"user":"{account}","pass":"p"}}\r\n'.encode())
         self.account, self.patterns = account, []
 
     def received(self) -> list[tuple[bytes, bytes]]:
-        """Return the subjects and the bodies of the messages that came."""
+        """Return the subjects and bodies of the received messages."""
         frames = self.parser.feed(self.client.receive())
         return [(frame.subject, frame.body) for frame in frames if isinstance(frame, MsgReceived)]
 
 
 @pytest.mark.req("PRO-ACC-001", "PRO-CON-009")
 @given(steps=steps)
-def test_no_message_crosses(steps: list[tuple[str, int, bytes]]) -> None:
-    """Everybody receives what is published in the account that it is in at that moment, and nothing else."""
+def test_no_message_crosses_between_accounts(steps: list[tuple[str, int, bytes]]) -> None:
+    """Each client receives only the messages that are published in its current account."""
     server = VirtualServer(BrokerOptions(security=SECURITY))
     people = [Person(server.connect()) for _ in range(5)]
     for index, person in enumerate(people):
@@ -74,8 +74,8 @@ def test_no_message_crosses(steps: list[tuple[str, int, bytes]]) -> None:
 
 @pytest.mark.req("PRO-ACC-001")
 @given(published=st.lists(st.sampled_from(ACCOUNTS), max_size=12), ids=st.lists(st.integers(0, 2), max_size=12))
-def test_streams_of_one_name_do_not_know_each_other(published: list[str], ids: list[int]) -> None:
-    """A stream holds what its own account published, and forgets duplicates of its own account alone."""
+def test_same_named_streams_in_different_accounts_are_independent(published: list[str], ids: list[int]) -> None:
+    """A stream stores only its own account's messages, and detects duplicates only within that account."""
     server = VirtualServer(BrokerOptions(security=SECURITY))
     clients = {}
     create = b'{"name":"S","subjects":["s"]}'

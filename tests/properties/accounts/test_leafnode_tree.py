@@ -1,4 +1,4 @@
-"""Brokers joined by leaf node connections to a tree are, for their clients, one server."""
+"""To their clients, brokers that leaf node connections join into a tree behave like one server."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ QUEUES = (b"", b"", b"q", b"r")
 
 @dataclass
 class Player:
-    """A client, and what it subscribed to: pattern and queue by sid."""
+    """A client and its subscriptions, as a map from sid to pattern and queue."""
 
     client: Client
     wants: dict[bytes, tuple[bytes, bytes]] = field(default_factory=dict)
@@ -26,13 +26,13 @@ class Player:
 
 
 def received(player: Player) -> list[bytes]:
-    """Return the sids of what was delivered since the last call."""
+    """Return the sids of the messages delivered since the last call."""
     lines = player.client.take().split(b"\r\n")
     return [line.split(b" ")[2] for line in lines if line.startswith(b"MSG ")]
 
 
 class Tree:
-    """Some brokers, each but the first the leaf of an earlier one, and two clients at each."""
+    """Brokers with two clients each. Every broker except the first is a leaf node of an earlier one."""
 
     def __init__(self, parents: list[int]) -> None:
         self.net = Net()
@@ -45,12 +45,12 @@ class Tree:
         self.players = [Player(server.client()) for server in self.servers for _ in range(2)]
 
     def relink(self, number: int) -> None:
-        """Let a link break and come back."""
+        """Drop a link and reconnect it."""
         self.net.lose(self.ends[number])
         self.ends[number], _ = self.net.join(self.servers[number + 1], self.servers[self.parents[number]])
 
     def publish(self, player: Player, subject: bytes) -> None:
-        """Publish, and hold what arrives where to what one server would do."""
+        """Publish a message, and check that it is delivered as on a single server."""
         player.client.send(b"PUB %b 1" % subject, b"x")
         groups: dict[bytes, int] = {}
         wanted: set[bytes] = set()
@@ -68,7 +68,7 @@ class Tree:
 @pytest.mark.req("LEAF-INT-001", "LEAF-INT-002", "LEAF-MSG-001", "LEAF-MSG-002")
 @given(st.data())
 def test_a_tree_of_leafs_delivers_like_one_server(data: st.DataObject) -> None:
-    """Whoever subscribes where, plain subscribers get each message once, groups once together, broken links or not."""
+    """Each plain subscriber and each queue group gets each message once, even after links reconnect."""
     size = data.draw(st.integers(1, 3))
     tree = Tree([data.draw(st.integers(0, number)) for number in range(size)])
     for _ in range(data.draw(st.integers(1, 12))):

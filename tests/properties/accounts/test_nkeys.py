@@ -1,4 +1,4 @@
-"""Keys as text: what is written is read, as everybody else writes it, and what was mistyped is noticed."""
+"""NKeys survive encoding and decoding, match the official library, and have a checksum that detects typos."""
 
 from __future__ import annotations
 
@@ -16,8 +16,8 @@ keys = st.binary(min_size=32, max_size=32)
 
 @pytest.mark.req("PRO-AUT-003")
 @given(roles, keys)
-def test_what_is_written_is_read(role: Role, key: bytes) -> None:
-    """A key and a seed come back from their text with what they are for, which is the first letter of a key."""
+def test_keys_and_seeds_round_trip(role: Role, key: bytes) -> None:
+    """A key and a seed are decoded together with their role, which is the first letter of a key."""
     public, seed = encode_public(role, key), encode_seed(role, key)
     assert (public[0], seed[:2]) == (role.value, "S" + role.value)
     assert decode_public(public) == (role, key)
@@ -26,15 +26,15 @@ def test_what_is_written_is_read(role: Role, key: bytes) -> None:
 
 
 @given(st.sampled_from([Role.ACCOUNT, Role.OPERATOR, Role.USER, Role.SERVER, Role.CLUSTER]), keys)
-def test_the_official_library_writes_the_same(role: Role, key: bytes) -> None:
+def test_encoding_matches_the_official_nkeys_library(role: Role, key: bytes) -> None:
     """Seeds and keys are written as the official library writes them."""
     official = nkeys.from_seed(bytearray(encode_seed(role, key).encode()))
     assert official.public_key.decode() == encode_public(role, bytes(SigningKey(key).verify_key))
 
 
 @given(roles, keys, st.data())
-def test_a_mistyped_letter_is_noticed(role: Role, key: bytes, data: st.DataObject) -> None:
-    """No key is left when one letter of another is replaced."""
+def test_key_with_a_mistyped_letter_is_refused(role: Role, key: bytes, data: st.DataObject) -> None:
+    """Replacing one letter of a key never gives another valid key."""
     public = encode_public(role, key)
     position = data.draw(st.integers(0, len(public) - 1))
     letter = data.draw(st.sampled_from("ABCDEFGHIJKLMNOPQRSTUVWXYZ234567").filter(lambda c: c != public[position]))
@@ -43,8 +43,8 @@ def test_a_mistyped_letter_is_noticed(role: Role, key: bytes, data: st.DataObjec
 
 
 @given(st.one_of(st.text(max_size=60), st.text("ABCDEFGHIJKLMNOPQRSTUVWXYZ234567", max_size=60)))
-def test_any_text_is_a_key_or_refused(text: str) -> None:
-    """A text is either refused or exactly what is written for the key that is read from it."""
+def test_arbitrary_text_is_refused_or_round_trips(text: str) -> None:
+    """A text is either refused or is exactly the encoding of the key that it decodes to."""
     for decode, encode in ((decode_public, encode_public), (decode_seed, encode_seed)):
         try:
             role, key = decode(text)

@@ -1,4 +1,4 @@
-"""Permissions, compiled and cached, mean what their lists say, read one entry after the other."""
+"""Compiled and cached permissions agree with a naive scan of the allow and deny lists."""
 
 from __future__ import annotations
 
@@ -23,24 +23,24 @@ queues = st.sampled_from([b"", b"q", b"q.a", b"r.a.b", b"r"])
 
 
 def raw(text: str) -> bytes:
-    """Return configured text as the bytes it was."""
+    """Return the original bytes of a configured string."""
     return text.encode("utf-8", "surrogateescape")
 
 
 def split(entry: str) -> tuple[bytes, bytes]:
-    """Return the subject and the queue of an entry, empty where it names none."""
+    """Return the subject and the queue of an entry. The queue is empty if the entry has none."""
     subject, _, queue = raw(entry).partition(b" ")
     return subject, queue
 
 
 def denies(deny: tuple[str, ...], subject: bytes, queue: bytes) -> bool:
-    """Tell whether an entry denies, as PRO-PRM-005 says it."""
+    """Return whether an entry denies the subscription according to PRO-PRM-005."""
     found = [q for pattern, q in map(split, deny) if matches(pattern, subject)]
     return any(not q or (bool(queue) and matches(q, queue)) for q in found)
 
 
 def allows(allow: tuple[str, ...], subject: bytes, queue: bytes) -> bool:
-    """Tell whether an entry allows, as PRO-PRM-005 says it; an empty list allows everything."""
+    """Return whether an entry allows the subscription according to PRO-PRM-005. An empty list allows everything."""
     found = [q for pattern, q in map(split, allow) if matches(pattern, subject)]
     if not allow:
         return True
@@ -55,10 +55,10 @@ def allows(allow: tuple[str, ...], subject: bytes, queue: bytes) -> bool:
     deny=entries,
     asked=st.lists(st.tuples(st.one_of(wild_literals, literals), queues), min_size=1, max_size=8),
 )
-def test_subscribing_is_allowed_as_the_lists_say(
+def test_subscribe_permissions_follow_the_allow_and_deny_lists(
     allow: tuple[str, ...], deny: tuple[str, ...], asked: list[tuple[bytes, bytes]]
 ) -> None:
-    """What may be subscribed to, and what then comes through a wildcard, is what a reader of the lists would say."""
+    """Allowed subscriptions, and the messages that pass through a wildcard, agree with a naive scan of the lists."""
     permissions = Permissions(subscribe=SubjectRule(allow or None, deny))
     rights = CompiledPermissions(permissions, lambda: 0, profile=profile("2.15.3"))
     for subject, queue in asked * 2:
@@ -69,7 +69,7 @@ def test_subscribing_is_allowed_as_the_lists_say(
 
 @pytest.mark.req("PRO-PRM-003")
 @given(allow=subject_lists, subject=patterns)
-def test_a_subscription_needs_an_entry_that_covers_it(allow: tuple[str, ...], subject: bytes) -> None:
+def test_subscription_must_be_a_subset_of_one_allow_entry(allow: tuple[str, ...], subject: bytes) -> None:
     """Since 2.15.4, an allowed subscription receives only subjects that one entry of the allow list matches."""
     rights = CompiledPermissions(Permissions(subscribe=SubjectRule(allow or None, ())), lambda: 0)
     assert rights.may_subscribe(subject, b"") is (not allow or any(is_subset(subject, raw(each)) for each in allow))
@@ -82,10 +82,10 @@ def test_a_subscription_needs_an_entry_that_covers_it(allow: tuple[str, ...], su
     asked=st.lists(st.one_of(wild_literals, literals), min_size=1, max_size=8),
     responds=st.booleans(),
 )
-def test_publishing_is_allowed_as_the_lists_say(
+def test_publish_permissions_follow_the_allow_and_deny_lists(
     *, allow: tuple[str, ...] | None, deny: tuple[str, ...], asked: list[bytes], responds: bool
 ) -> None:
-    """What may be published is what a reader of the lists would say, however often it is asked."""
+    """Allowed publishes agree with a naive scan of the lists, including when the check is repeated."""
     rights = CompiledPermissions(
         Permissions(SubjectRule(allow, deny), responses=ResponseRule() if responds else None), lambda: 0
     )
@@ -100,8 +100,8 @@ def test_publishing_is_allowed_as_the_lists_say(
     expires=st.integers(1, 5),
     steps=st.lists(st.sampled_from(["request", "respond", "wait"]), max_size=30),
 )
-def test_responses_are_counted_and_expire(limit: int, expires: int, steps: list[str]) -> None:
-    """After one request at most ``limit`` responses go through, and none when its time is over."""
+def test_response_permissions_are_limited_and_expire(limit: int, expires: int, steps: list[str]) -> None:
+    """A request allows at most ``limit`` responses, and none after the permission has expired."""
     now = [0]
     rights = CompiledPermissions(Permissions(responses=ResponseRule(limit, expires)), lambda: now[0])
     requested, answered, since = 0, 0, 0

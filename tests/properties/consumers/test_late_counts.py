@@ -1,4 +1,4 @@
-"""A replica that counts late comes to the state of one that counts at once, whatever is applied in between."""
+"""A replica that computes ``num_pending`` incrementally reaches the same state as one that computes it at once."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from refjs.types.profile import DEFAULT
 
 _STEP: Final = 500
 _MESSAGES: Final = 100
-"""They lie ``_STEP`` sequences apart: it is the sequences that make a count long."""
+"""The messages are ``_STEP`` sequences apart, because the range of sequences is what makes a count take long."""
 _SUBJECTS: Final = (b"a.x", b"a.y", b"b.x")
 
 
@@ -63,8 +63,8 @@ def _delivery(replica: Replica) -> GroupEntry:
 
 @settings(max_examples=100, deadline=None)
 @given(st.lists(_steps, max_size=10))
-def test_late_counts_come_to_the_same_state(steps: list[GroupEntry | str]) -> None:
-    """Deliveries, removals, purges, resets and other filters between two parts leave no trace in the digest."""
+def test_incremental_num_pending_count_matches_immediate_count(steps: list[GroupEntry | str]) -> None:
+    """Deliveries, removals, purges, resets and filter changes between the steps of a count do not affect the digest."""
     at_once, late = Replica.restore(_snapshot(), DEFAULT), Replica.restore(_snapshot(), DEFAULT)
     late.late_counts.are_allowed = True
     for replica in (at_once, late):
@@ -108,7 +108,7 @@ def test_inspecting_a_replica_does_not_change_it(method: str) -> None:
     assert _progress(replica) == before
 
 
-def test_invariants_are_checked_during_a_count() -> None:
+def test_wrong_num_pending_fails_invariants_during_a_count() -> None:
     """A wrong ``num_pending`` is a violation even if the count is unfinished."""
     replica = Replica.restore(_snapshot(), DEFAULT)
     replica.late_counts.are_allowed = True

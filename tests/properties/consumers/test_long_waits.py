@@ -1,4 +1,4 @@
-"""Thousands of requests and deliveries wait as a few do: as in plain lists, and little is kept of those that left."""
+"""With thousands of entries, the pending set and the pull queue match naive models and use bounded memory."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ NEVER = (1 << 63) - 1
 
 
 def kept_of(pending: PendingSet) -> int:
-    """Return how many places all that waits takes; a compiled class has no ``vars``."""
+    """Return the total size of the set's containers. A compiled class does not support ``vars``."""
     fields = [getattr(pending, name) for name in dir(pending) if not name.startswith("__")]
     return sum(len(each) for each in fields if isinstance(each, Sized))
 
 
 class Deliveries:
-    """A set of unsettled messages beside a dict that says the same."""
+    """A set of pending messages, together with a dict that models it."""
 
     def __init__(self, rng: Random) -> None:
         self.rng = rng
@@ -41,7 +41,7 @@ class Deliveries:
             self.deadlines[self.last] = min(deadline, NEVER)
 
     def settle(self) -> None:
-        """Let many acks come, in any order; what came first may be left for long."""
+        """Ack many messages in random order. The oldest ones may stay pending for a long time."""
         settled = self.rng.sample([*self.deadlines], len(self.deadlines) * self.rng.choice([1, 8, 10]) // 10)
         for seq in settled:
             self.pending.remove(seq)
@@ -49,7 +49,7 @@ class Deliveries:
         self.due = [seq for seq in self.due if seq in self.deadlines]
 
     def work_on(self) -> None:
-        """Ask for more time, for one message again and again, or for each."""
+        """Extend the ack deadline, either repeatedly for one message or once for each message."""
         for seq in self.rng.choice([[*self.deadlines], [*self.deadlines][-1:] * 600]):
             self.deadlines[seq] = self.now + self.rng.choice([30, 400])
             if self.rng.random() < 0.5:
@@ -59,7 +59,7 @@ class Deliveries:
                 self.due = [each for each in self.due if each != seq]
 
     def refuse(self) -> None:
-        """Make messages due at once, and put one behind the others."""
+        """Make some messages due for redelivery at once, and move some to the back of the queue."""
         for seq in [*self.deadlines][:3]:
             self.pending.queue(seq)
             self.due += [] if seq in self.due else [seq]
@@ -70,7 +70,7 @@ class Deliveries:
                 self.due.append(seq)
 
     def wait(self) -> None:
-        """Let time pass, and queue what it makes due."""
+        """Advance the clock, and queue the messages whose deadlines have passed."""
         self.now += self.rng.choice([1, 20, 500])
         late = sorted({seq for seq, at in self.deadlines.items() if at <= self.now} - {*self.due})
         assert self.pending.expired(self.now) == late
@@ -79,7 +79,7 @@ class Deliveries:
         self.due += late
 
     def agree(self) -> None:
-        """Compare both."""
+        """Check that the set matches the model."""
         pending, held = self.pending, sorted(self.deadlines)
         assert [(seq, each.consumer_seq, each.deadline) for seq, each in pending.items()] == [
             (seq, seq + 7, self.deadlines[seq]) for seq in held
@@ -97,8 +97,8 @@ class Deliveries:
 
 @pytest.mark.parametrize("seed", range(6))
 @pytest.mark.long
-def test_many_deliveries_are_a_dict(seed: int) -> None:
-    """Whatever is delivered, settled, refused and late, in bursts, is known as in a dict that is searched."""
+def test_pending_set_matches_a_dict_model(seed: int) -> None:
+    """Under bursts of deliveries, acks, naks and timeouts, the pending set matches a plain dict."""
     run = Deliveries(Random(seed))
     for _ in range(150):
         run.rng.choice([run.deliver, run.deliver, run.settle, run.work_on, run.refuse, run.wait])()
@@ -106,8 +106,8 @@ def test_many_deliveries_are_a_dict(seed: int) -> None:
 
 
 @pytest.mark.parametrize(("delivers", "works"), [(True, True), (True, False), (False, True)])
-def test_little_is_kept_of_what_is_settled(*, delivers: bool, works: bool) -> None:
-    """One message that is never acknowledged, though perhaps worked on all the time, does not make the others stay."""
+def test_pending_set_memory_stays_bounded_with_one_unacked_message(*, delivers: bool, works: bool) -> None:
+    """One message that is never acked, even if it is always in progress, does not keep acked messages in memory."""
     pending = PendingSet()
     pending.add(1, 1, 10)
     for seq in range(2, 5_000):
@@ -121,7 +121,7 @@ def test_little_is_kept_of_what_is_settled(*, delivers: bool, works: bool) -> No
 
 @dataclass
 class Asked:
-    """What a client knows of its request."""
+    """The client's view of its pull request."""
 
     request: PullRequest
     expires: int
@@ -129,12 +129,12 @@ class Asked:
     beat_at: int
 
     def deadline(self) -> int:
-        """Return when it must hear something."""
+        """Return the time by which the request must get a heartbeat or expire."""
         return min((at for at in (self.expires, self.beat_at if self.heartbeat else 0) if at), default=0)
 
 
 class Requests:
-    """A queue of requests beside a list of what was asked."""
+    """A queue of pull requests, together with a list that models it."""
 
     def __init__(self, rng: Random) -> None:
         self.rng = rng
@@ -143,7 +143,7 @@ class Requests:
         self.line: list[Asked] = []
 
     def ask(self) -> None:
-        """Ask, some time for many at once."""
+        """Add requests, sometimes many at once."""
         for _ in range(self.rng.choice([1, 2, 90])):
             wait, heartbeat = self.rng.choice([0, 30, 400]), self.rng.choice([0, 0, 7, 50])
             expires = self.now + wait if wait else 0
@@ -160,14 +160,14 @@ class Requests:
             self.line.append(Asked(request, expires, heartbeat, self.now + heartbeat))
 
     def leave(self) -> None:
-        """Let many leave before their turn."""
+        """Drop many requests before their turn."""
         left = self.rng.sample(self.line, len(self.line) * self.rng.choice([0, 5, 9]) // 10)
         for asked in left:
             self.queue.drop(asked.request)
         self.line = [asked for asked in self.line if asked not in left]
 
     def serve(self) -> None:
-        """Give a message of ten bytes to whose turn it is."""
+        """Deliver a message of ten bytes to the next request."""
         if self.line:
             asked = self.line.pop(0)
             request = asked.request
@@ -183,7 +183,7 @@ class Requests:
             self.line += [asked] if request.batch else []
 
     def hear(self) -> None:
-        """Let something go to an inbox: no heartbeat is needed there for a while."""
+        """Note a message to an inbox, which postpones the heartbeats for that inbox."""
         reply = self.rng.choice([b"a", b"b", b"c"])
         self.queue.heard(reply, self.now)
         for asked in self.line:
@@ -191,7 +191,7 @@ class Requests:
                 asked.beat_at = self.now + asked.heartbeat
 
     def wait(self) -> None:
-        """Let time pass: what is due is told once, the earliest first."""
+        """Advance the clock, and check that each due request is returned once, earliest first."""
         self.now += self.rng.choice([1, 6, 100])
         while (request := self.queue.take_due(self.now)) is not None:
             (asked,) = [asked for asked in self.line if asked.request is request]
@@ -205,7 +205,7 @@ class Requests:
         assert all(not asked.deadline() or asked.deadline() > self.now for asked in self.line)
 
     def agree(self) -> None:
-        """Compare both; what is kept of requests that left is bounded by those that wait."""
+        """Check that the queue matches the model."""
         queue, requests = self.queue, [asked.request for asked in self.line]
         assert queue.all() == requests
         assert (len(queue), queue.wanted) == (len(requests), sum(request.batch for request in requests))
@@ -214,8 +214,8 @@ class Requests:
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_many_requests_are_a_list(seed: int) -> None:
-    """Whatever asks, leaves, is served and is due, in bursts, is known as in a list; an empty queue keeps nothing."""
+def test_pull_queue_matches_a_list_model(seed: int) -> None:
+    """Under bursts of requests, drops, deliveries and timeouts, the queue matches a list. Clearing it frees all."""
     run = Requests(Random(seed))
     for _ in range(200):
         run.rng.choice([run.ask, run.leave, run.serve, run.serve, run.hear, run.wait])()
@@ -225,7 +225,7 @@ def test_many_requests_are_a_list(seed: int) -> None:
     assert (run.queue._deadlines, run.queue._with_heartbeat, run.queue._turns.slots()) == ([], {}, 0)
 
 
-def test_little_is_kept_of_requests_that_left() -> None:
+def test_pull_queue_memory_stays_bounded_as_requests_come_and_go() -> None:
     """While one request waits for ever, ten thousand others come and go."""
     queue = WaitQueue()
 
@@ -244,10 +244,10 @@ def test_little_is_kept_of_requests_that_left() -> None:
 @pytest.mark.req("CON-PRI-007")
 @pytest.mark.parametrize("pinned", [False, True])
 @pytest.mark.parametrize("seed", range(20))
-def test_requests_that_wait_keep_their_order_when_priorities_begin_to_count(seed: int, *, pinned: bool) -> None:
-    """One that comes later goes before those of them that wait behind a higher number than its own.
+def test_waiting_requests_keep_their_order_when_priorities_are_enabled(seed: int, *, pinned: bool) -> None:
+    """A new request goes ahead of the first waiting request that has a higher priority number.
 
-    So does one that comes before they count, while a client is pinned from before.
+    This also applies to a request that arrives before priorities take effect, while a client is still pinned.
     """
     rng, queue = Random(seed), WaitQueue()
 
@@ -276,7 +276,7 @@ def test_requests_that_wait_keep_their_order_when_priorities_begin_to_count(seed
 
 
 class Group:
-    """The requests of a priority group beside a list that is walked from end to end."""
+    """The requests of a priority group, together with a list that models them by linear search."""
 
     def __init__(self, rng: Random, turns: Overflow | Prioritized) -> None:
         self.rng = rng
@@ -287,7 +287,7 @@ class Group:
         self.served: list[PullRequest] = []
 
     def ask(self) -> None:
-        """Ask, some time for many at once, each with one of a few wishes."""
+        """Add requests, sometimes many at once, each with one of a few priority options."""
         for _ in range(self.rng.choice([1, 2, 90])):
             number, acks = self.rng.randint(0, 3), self.rng.choice([0, 0, 1, 2])
             if isinstance(self.turns, Overflow):
@@ -302,7 +302,7 @@ class Group:
             self.line.append(request)
 
     def leave(self) -> None:
-        """Let many leave before their turn."""
+        """Drop many requests before their turn."""
         left = self.rng.sample(self.line, len(self.line) * self.rng.choice([5, 9, 10, 10]) // 10)
         for request in left:
             self.queue.drop(request)
@@ -310,7 +310,7 @@ class Group:
         self.line = [request for request in self.line if id(request) not in gone]
 
     def serve(self) -> None:
-        """Give a message to whose turn it is; under ``Overflow`` those that are passed over go behind the others."""
+        """Deliver a message to the next request. Under ``Overflow``, the skipped requests move to the back."""
         head = self.next()
         assert self.queue.head() is head
         if head is not None:
@@ -321,14 +321,14 @@ class Group:
             self.served.append(head)
 
     def give_back(self) -> None:
-        """Take the last messages back, which did not go out: a request that had its fill is next again."""
+        """Take back the last messages, which were not sent. A request that they had completed is next again."""
         for request in reversed(self.served[-2:]):
             self.line = self.line if request.batch else [request, *self.line]
             self.queue.give_back(request, 1)
         self.served = []
 
     def refuse(self) -> None:
-        """Send away whose turn it is; under ``Overflow`` the first goes last where that was the last of all."""
+        """Reject the next request. Under ``Overflow``, if it was last in the queue, the first one moves to the back."""
         head = self.next()
         assert self.queue.head() is head
         if head is not None:
@@ -338,7 +338,7 @@ class Group:
             self.line = passed[1:] + passed[:1] if goes_last else passed + after
 
     def around(self, request: PullRequest) -> tuple[list[PullRequest], list[PullRequest]]:
-        """Return the requests before ``request``, and those behind it."""
+        """Return the requests before ``request`` and those after it."""
         position = self.line.index(request)
         return self.line[:position], self.line[position + 1 :]
 
@@ -350,7 +350,7 @@ class Group:
         return next((request for request in self.line if self.admits(request.priority_options)), None)
 
     def admits(self, wish: PriorityOptions) -> bool:
-        """Tell whether as many messages, or acks, are waited for as a request wishes."""
+        """Return whether the pending messages or the pending acks have reached the request's thresholds."""
         assert isinstance(self.turns, Overflow)
         enough = 0 < wish.min_pending <= self.turns.pending or 0 < wish.min_ack_pending <= self.turns.ack_pending
         return enough or not (wish.min_pending or wish.min_ack_pending)
@@ -359,8 +359,8 @@ class Group:
 @pytest.mark.req("CON-PRI-002", "CON-PRI-007", "CON-PRI-008", "CON-PRI-009")
 @pytest.mark.parametrize("turns", [Overflow, Prioritized])
 @pytest.mark.parametrize("seed", range(4))
-def test_many_requests_of_a_group_keep_their_turns(seed: int, turns: type[Overflow | Prioritized]) -> None:
-    """Whatever asks, leaves and is served, in bursts, the next turn is that of a plain list; little more is kept."""
+def test_priority_group_queue_matches_a_list_model(seed: int, turns: type[Overflow | Prioritized]) -> None:
+    """Under bursts of requests, drops and deliveries, the order matches a plain list and memory stays bounded."""
     run = Group(Random(seed), turns())
     for _ in range(200):
         run.rng.choice([run.ask, run.leave, run.serve, run.serve, run.serve, run.refuse, run.give_back])()

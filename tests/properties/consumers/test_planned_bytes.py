@@ -1,4 +1,4 @@
-"""Requests get as many messages and bytes as they have asked for, and one whose inbox has no listener gets none."""
+"""Pull requests get as many messages and bytes as they asked for, and get none if their inbox has no interest."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ PREFIX = 9
 
 @dataclass
 class Asked:
-    """A request as a client knows it."""
+    """The client's view of a pull request."""
 
     reply: bytes
     batch: int
@@ -34,13 +34,13 @@ class Asked:
 
 
 def status(text: str, asked: Asked) -> tuple[bytes, bytes]:
-    """Return how a request ends that did not get all it wanted."""
+    """Return the status message that ends a request that was not completely filled."""
     left = [(b"Nats-Pending-Messages", b"%d" % asked.batch), (b"Nats-Pending-Bytes", b"%d" % max(asked.bytes_left, 0))]
     return asked.reply, build(text.encode(), left)
 
 
 def served(asked: list[Asked], sizes: list[int], deaf: set[bytes]) -> tuple[list[bytes], list[tuple[bytes, bytes]]]:
-    """Return where messages of ``sizes`` go, request by request in turn, and what is said to requests that end."""
+    """Return the round-robin targets of messages of ``sizes``, and the status messages for requests that end."""
     line, targets, said = [*asked], list[bytes](), list[tuple[bytes, bytes]]()
     for size in sizes:
         while line and (line[0].reply in deaf or 0 <= line[0].bytes_left < size):
@@ -61,7 +61,7 @@ def served(asked: list[Asked], sizes: list[int], deaf: set[bytes]) -> tuple[list
 
 
 def waiting_for(consumer: Consumer, asked: list[Asked], deaf: set[bytes]) -> Waiting:
-    """Return the same requests as the consumer's leader has them."""
+    """Return the requests in the form in which the consumer's leader holds them."""
     waiting = Waiting(consumer, lambda reply: reply not in deaf, Rng(0), ack_prefix_size=PREFIX)
     for each in asked:
         waiting.queue.add(
@@ -81,8 +81,8 @@ def waiting_for(consumer: Consumer, asked: list[Asked], deaf: set[bytes]) -> Wai
 @pytest.mark.req("CON-PUL-005", "CON-PUL-009", "CON-PUL-013", "CON-DLV-005")
 @pytest.mark.parametrize("headers_only", [False, True])
 @pytest.mark.parametrize("seed", range(25))
-def test_requests_get_what_they_asked_for(seed: int, *, headers_only: bool) -> None:
-    """In turn, each up to its number of messages and of bytes, of which those of an ack subject are a part."""
+def test_pulls_are_served_in_turn_within_batch_and_max_bytes(seed: int, *, headers_only: bool) -> None:
+    """Requests are served in turn up to their message and byte limits. The ack subject counts towards the bytes."""
     rng, store = Random(seed), MessageStore(StorageKind.MEMORY)
     config = ConsumerConfig(name="C", ack_policy=AckPolicy.EXPLICIT, max_ack_pending=-1, headers_only=headers_only)
     messages = [store.append(b"ab", 0, bytes(rng.choice([0, 5, 400])), ts=7) for _ in range(12)]
@@ -105,8 +105,8 @@ def test_requests_get_what_they_asked_for(seed: int, *, headers_only: bool) -> N
 
 @pytest.mark.req("CON-PUL-009", "CON-DLV-001")
 @pytest.mark.parametrize("before", [1, 8, 9])
-def test_a_redelivery_takes_the_digits_of_its_own_numbers(before: int) -> None:
-    """A request gets it that has as many bytes left as its ack subject takes by now, and not with one less."""
+def test_redelivery_size_counts_its_current_ack_subject(before: int) -> None:
+    """A redelivery needs enough remaining bytes for its current ack subject, and is withheld if one byte is missing."""
     store = MessageStore(StorageKind.MEMORY)
     for _ in range(3):
         store.append(b"ab", 0, b"body", ts=7)
@@ -120,13 +120,13 @@ def test_a_redelivery_takes_the_digits_of_its_own_numbers(before: int) -> None:
     for less, targets in ((1, []), (0, [b"a"])):
         waiting = waiting_for(consumer, [Asked(b"a", 1, size - less)], set())
         decision = plan(DeliveryOrder(consumer, store, 9), waiting, Changes())
-        assert (decision.targets, len(decision.after)) == (targets, less)  # one that has all it wants hears no status
+        assert (decision.targets, len(decision.after)) == (targets, less)  # A completely filled request gets no status.
 
 
 @pytest.mark.req("CON-DLV-007", "CON-POS-007")
 @pytest.mark.parametrize("start", [Start(1, 4, []), Start(4, 4, [1, 2, 3])], ids=["all", "last per subject"])
-def test_no_more_go_out_than_acks_may_be_open(start: Start) -> None:
-    """A batch ends at ``max_ack_pending``, also one of messages that are the last of their subjects."""
+def test_batch_stops_at_max_ack_pending(start: Start) -> None:
+    """A batch ends at ``max_ack_pending``, even with the deliver policy ``last_per_subject``."""
     store = MessageStore(StorageKind.MEMORY)
     for subject in (b"a", b"b", b"c", b"d"):
         store.append(subject, 0, b"", 1)
@@ -140,8 +140,8 @@ def test_no_more_go_out_than_acks_may_be_open(start: Start) -> None:
         consumer.apply(Deliver(seqs, 9, 0))
 
 
-def test_only_the_payload_is_left_out() -> None:
-    """A message without it has its headers, and says how large it was."""
+def test_headers_only_keeps_headers_and_adds_the_payload_size() -> None:
+    """A message without its payload keeps its headers and reports the size of the payload."""
     block = build(b"", [(b"Kept", b"yes")])
     size, body = without_payload(StoredMessage(1, 0, b"a", len(block), block + b"12345"))
     assert size == len(body)
@@ -155,8 +155,8 @@ def impatient(batch: int) -> PullRequest:
 
 
 @pytest.mark.req("CON-PUL-007")
-def test_a_large_batch_goes_out_in_parts() -> None:
-    """A request that would not wait gets all that is there, however often the consumer must look for it."""
+def test_large_no_wait_batch_is_delivered_in_several_parts() -> None:
+    """A ``no_wait`` request gets all available messages, however many planning rounds that takes."""
     store = MessageStore(StorageKind.MEMORY)
     for _ in range(1_200):
         store.append(b"a", 0, b"", 1)
@@ -172,8 +172,8 @@ def test_a_large_batch_goes_out_in_parts() -> None:
 
 
 @pytest.mark.req("CON-PUL-020")
-def test_a_request_that_waits_for_acks_is_sent_away_by_news_under_a_pause() -> None:
-    """It has got something and stays while nothing happens; a message that the consumer wants ends that."""
+def test_new_message_ends_a_partly_filled_no_wait_pull_while_paused() -> None:
+    """A partly filled request keeps waiting while nothing happens. A new message for the consumer ends it with 404."""
     store = MessageStore(StorageKind.MEMORY)
     store.append(b"a", 0, b"", 1)
     config = ConsumerConfig(name="C", ack_policy=AckPolicy.EXPLICIT, ack_wait=SECOND, max_ack_pending=1)
@@ -191,8 +191,8 @@ def test_a_request_that_waits_for_acks_is_sent_away_by_news_under_a_pause() -> N
 
 @pytest.mark.req("CON-PUL-013")
 @pytest.mark.parametrize(("most", "joined", "left"), [(3, True, 1), (3, False, 3), (4, True, 3)])
-def test_requests_without_a_listener_make_room_when_it_is_needed(most: int, left: int, *, joined: bool) -> None:
-    """They are found when a request comes and no more may wait."""
+def test_pulls_without_interest_are_dropped_at_max_waiting(most: int, left: int, *, joined: bool) -> None:
+    """Requests without interest are dropped when a new request arrives and the queue is full."""
     config = ConsumerConfig(name="C", ack_policy=AckPolicy.EXPLICIT, max_waiting=most)
     consumer = Consumer("C", config, 0, Start(1, 0, []))
     waiting = waiting_for(consumer, [Asked(reply, 1, -1) for reply in (b"a", b"b", b"c")], {b"b", b"c"})
@@ -203,8 +203,8 @@ def test_requests_without_a_listener_make_room_when_it_is_needed(most: int, left
 
 
 @pytest.mark.req("CON-DLV-010")
-def test_a_message_that_is_too_large_goes_behind_the_others_once() -> None:
-    """It does as soon as no request may have it, and again only when something has changed."""
+def test_redelivery_too_large_for_any_pull_is_requeued_once() -> None:
+    """The message is requeued as soon as no request can take it, and again only after something has changed."""
     store = MessageStore(StorageKind.MEMORY)
     for size in (900, 1):
         store.append(b"a", 0, bytes(size), 1)
@@ -226,8 +226,8 @@ def test_a_message_that_is_too_large_goes_behind_the_others_once() -> None:
 
 
 @pytest.mark.req("CON-DLV-010")
-def test_a_message_for_which_no_request_is_left_goes_behind_the_others() -> None:
-    """It does so right after a delivery, whatever has changed before."""
+def test_oversized_redelivery_is_requeued_right_after_a_delivery() -> None:
+    """A message that no remaining request can take is requeued right after a delivery, even without other changes."""
     store = MessageStore(StorageKind.MEMORY)
     for size in (1, 900):
         store.append(b"a", 0, bytes(size), 1)
@@ -252,8 +252,8 @@ def asking(reply: bytes, *, pin: str = "", priority: int = 0, acks: int = 0) -> 
 
 
 @pytest.mark.req("CON-PRI-003", "CON-PRI-004", "CON-PRI-007")
-def test_requests_are_served_by_the_policy_of_the_moment() -> None:
-    """A pinned client is named with each message, one of a former name is sent away, and other policies pin none."""
+def test_pulls_are_served_by_the_current_priority_policy() -> None:
+    """Messages carry the pin ID, a request with an old pin ID is rejected, and other policies pin no client."""
     store = MessageStore(StorageKind.MEMORY)
     for _ in range(9):
         store.append(b"a", 0, b"", 1)
@@ -292,8 +292,8 @@ def test_requests_are_served_by_the_policy_of_the_moment() -> None:
 
 @pytest.mark.req("CON-PRI-002")
 @pytest.mark.parametrize(("policy", "more"), [(AckPolicy.EXPLICIT, 2), (AckPolicy.NONE, 0)])
-def test_what_goes_out_together_counts_as_unacknowledged(policy: AckPolicy, more: int) -> None:
-    """A request that waits for two open acks gets the third message of a batch, and none where there are no acks."""
+def test_overflow_min_ack_pending_counts_the_current_batch(policy: AckPolicy, more: int) -> None:
+    """A request with ``min_ack_pending`` 2 gets the third message of a batch, and none if the ack policy is none."""
     store = MessageStore(StorageKind.MEMORY)
     for _ in range(4):
         store.append(b"a", 0, b"", 1)

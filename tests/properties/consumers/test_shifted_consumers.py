@@ -1,4 +1,4 @@
-"""A consumer's sequences are its own, and a new configuration counts as if it had always been in force."""
+"""A consumer does not depend on where its stream starts, and a new configuration applies to earlier deliveries."""
 
 from __future__ import annotations
 
@@ -28,16 +28,16 @@ from refjs.types.plain import encode_config
 from refjs.types.units import SECOND
 
 SHIFT = 1_000
-"""By how much the sequences of the second stream are higher."""
+"""The offset of the second stream's sequences."""
 
 
 def consumer_of(config: ConsumerConfig, before: int) -> Consumer:
-    """Return a consumer of a stream that begins behind ``before``."""
+    """Return a consumer of a stream that starts after sequence ``before``."""
     return Consumer("C", config, 0, Start(before + 1, 500, []))
 
 
 def drawn(rng: Random, consumer: Consumer, now: int) -> ConsumerEntry:
-    """Return something that may happen to ``consumer``, which begins with the stream's first message."""
+    """Return a random entry for ``consumer``, whose stream starts at sequence 1."""
     seqs = [seq for seq, _ in consumer.pending.items()] or [1]
     seq = rng.choice([*seqs, *consumer.exhausted, consumer.next_seq])
     known = consumer.pending.get(seq)
@@ -62,7 +62,7 @@ def drawn(rng: Random, consumer: Consumer, now: int) -> ConsumerEntry:
 
 
 def shifted(entry: ConsumerEntry) -> ConsumerEntry:
-    """Return what happens to the consumer of the second stream."""
+    """Return the equivalent entry for the consumer of the second stream."""
     match entry:
         case Deliver():
             return Deliver([seq + SHIFT for seq in entry.seqs], entry.timestamp, entry.revision)
@@ -87,13 +87,13 @@ def shifted(entry: ConsumerEntry) -> ConsumerEntry:
 
 
 def told(applied: Applied, before: int) -> object:
-    """Return what came of an entry, as if the stream began with 1."""
+    """Return the result of an entry, with sequences shifted as if the stream started at 1."""
     deliveries = [(each.seq - before, each.consumer_seq, each.deliveries, each.pending) for each in applied.deliveries]
     return deliveries, [seq - before for seq in applied.removed], [seq - before for seq in applied.exhausted]
 
 
 def state_of(consumer: Consumer, before: int) -> object:
-    """Return what can be seen of a consumer, as if the stream began with 1."""
+    """Return the visible state of a consumer, with sequences shifted as if the stream started at 1."""
     counts = [
         (info.consumer_seq, info.stream_seq - before, info.last_active)
         for info in (consumer.delivered, consumer.ack_floor)
@@ -106,8 +106,8 @@ def state_of(consumer: Consumer, before: int) -> object:
 
 @pytest.mark.parametrize("seed", range(8))
 @pytest.mark.parametrize("policy", [AckPolicy.EXPLICIT, AckPolicy.ALL, AckPolicy.NONE, AckPolicy.FLOW_CONTROL])
-def test_where_a_stream_begins_makes_no_difference(policy: AckPolicy, seed: int) -> None:
-    """Two consumers to which the same happens say the same, but that all sequences of the second stream are higher."""
+def test_consumer_behaviour_is_independent_of_the_first_sequence(policy: AckPolicy, seed: int) -> None:
+    """Two consumers that get the same entries behave the same, apart from the offset of their stream sequences."""
     rng = Random(f"{policy} {seed}")
     config = ConsumerConfig(name="C", ack_policy=policy, ack_wait=5 * SECOND, max_deliver=rng.choice([-1, 1, 2, 3]))
     low, high, now = consumer_of(config, 0), consumer_of(config, SHIFT), 0
@@ -137,8 +137,8 @@ def test_where_a_stream_begins_makes_no_difference(policy: AckPolicy, seed: int)
 
 @pytest.mark.req("CON-CFG-034")
 @pytest.mark.parametrize("seed", range(20))
-def test_a_new_ack_wait_counts_from_the_delivery(seed: int) -> None:
-    """However often each message was delivered, its ack is waited for as if the new configuration had been there."""
+def test_updated_ack_wait_counts_from_the_last_delivery(seed: int) -> None:
+    """After an update, each ack deadline is as if the new configuration had applied at the last delivery."""
     rng = Random(seed)
 
     def config() -> ConsumerConfig:
@@ -171,8 +171,8 @@ def test_a_new_ack_wait_counts_from_the_delivery(seed: int) -> None:
 
 
 @pytest.mark.req("CON-POS-014")
-def test_only_a_consumer_that_has_delivered_nothing_begins_later() -> None:
-    """What was looked through in vain is skipped at once, and not by one that was reset or has begun since."""
+def test_skip_applies_only_to_a_consumer_without_deliveries_or_resets() -> None:
+    """Sequences that were scanned without a match are skipped, unless the consumer was reset or has delivered since."""
     config = ConsumerConfig(name="C", ack_policy=AckPolicy.EXPLICIT, ack_wait=SECOND)
     for revision, deliver, begins in ((0, False, 9), (1, False, 1), (0, True, 2)):
         consumer = consumer_of(config, 0)
@@ -184,8 +184,8 @@ def test_only_a_consumer_that_has_delivered_nothing_begins_later() -> None:
         assert consumer.next_seq == begins
 
 
-def test_a_stream_that_shrinks_leaves_a_consumer_what_is_there() -> None:
-    """What is removed, purged or all gone is waited for no more, and the rest is owed as before."""
+def test_deleted_and_purged_messages_are_no_longer_pending() -> None:
+    """Deleted and purged messages are no longer pending, and the remaining messages still are."""
     rng = Random(1)
     for _ in range(50):
         config = ConsumerConfig(name="C", ack_policy=AckPolicy.EXPLICIT, ack_wait=SECOND)
@@ -216,8 +216,8 @@ def test_a_stream_that_shrinks_leaves_a_consumer_what_is_there() -> None:
 
 @pytest.mark.req("CON-ACK-012")
 @pytest.mark.parametrize("limit", [-1, 0, 1, 2, 3])
-def test_only_a_limit_ends_deliveries(limit: int) -> None:
-    """A message is delivered as often as it may be, and without a limit again and again."""
+def test_message_is_exhausted_only_at_a_positive_max_deliver(limit: int) -> None:
+    """A message is delivered up to ``max_deliver`` times, and indefinitely if there is no limit."""
     config = ConsumerConfig(name="C", ack_policy=AckPolicy.EXPLICIT, ack_wait=SECOND, max_deliver=limit)
     consumer = consumer_of(config, 0)
     for count in range(1, 6):

@@ -1,4 +1,4 @@
-"""Whichever write the disk of a server refuses, the server stops there, and its group goes on without it."""
+"""A server halts at the first write that its disk refuses, and its group continues without it."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ A, B, C = ServerId("a"), ServerId("b"), ServerId("c")
 
 
 class FullDisk(FailingDisk):
-    """Notes whether it has refused something; a copy of it takes everything."""
+    """A disk that records whether it has refused a write. A fork of it accepts all writes."""
 
     def __init__(self) -> None:
         self.content = MemoryDisk()
@@ -44,7 +44,7 @@ class NetWithFullDisk(Net):
 
 
 def is_dead(raft: Raft, now: int) -> bool:
-    """Tell whether a server neither speaks nor hears."""
+    """Return whether a server neither sends messages nor reacts to them."""
     before = raft.fingerprint()
     raft.step(RequestVote(C, raft.me, 99, 99, 99, pre=False, transfer=False), now)
     raft.step(AppendEntries(C, raft.me, 99, 0, 0, 0, []), now)
@@ -58,15 +58,15 @@ def is_dead(raft: Raft, now: int) -> bool:
 
 @pytest.mark.parametrize("victim", [A, B])
 @pytest.mark.parametrize("left", range(14))
-def test_a_server_stops_with_the_write_that_its_disk_refuses(left: int, victim: ServerId) -> None:
-    """It is dead from then on, and only then; the others have a leader at once, and all that was committed."""
+def test_server_halts_on_a_failed_disk_write_and_group_continues(left: int, victim: ServerId) -> None:
+    """The server halts only if a write fails. The others have a leader at once, and keep all committed entries."""
     net = NetWithFullDisk(victim)
     net.elect("a")
     net.propose("a", b"before")
     net.settle()
     net.full.left = left
     for number in range(8):
-        if number == 5:  # two may campaign when the disk refuses amid a transfer
+        if number == 5:  # Two servers may campaign if the disk fails during a transfer.
             net.run(10 * SECOND)
         leaders = [raft.me for raft in net.rafts.values() if raft.role is Role.LEADER]
         assert leaders, "the one that stopped has handed over"
@@ -86,8 +86,8 @@ def test_a_server_stops_with_the_write_that_its_disk_refuses(left: int, victim: 
     assert len(net.data(others[0])) >= 8
 
 
-def test_only_the_loss_of_its_leader_moves_a_follower() -> None:
-    """Another member that is gone changes nothing, neither for a follower nor for the leader itself."""
+def test_losing_a_peer_other_than_the_leader_changes_nothing() -> None:
+    """The loss of another member has no effect on a follower or on the leader itself."""
     net = Net()
     net.elect("a")
     net.run(SECOND)
@@ -98,8 +98,8 @@ def test_only_the_loss_of_its_leader_moves_a_follower() -> None:
         assert (raft.fingerprint(), raft.next_deadline()) == before
 
 
-def test_a_transfer_lasts_as_long_as_it_may() -> None:
-    """Nothing can be proposed before its time is over, whatever beats meanwhile, and everything after that."""
+def test_leader_resumes_only_after_the_transfer_timeout() -> None:
+    """The leader accepts no proposals until the transfer times out, despite heartbeats, and accepts them afterwards."""
     net = Net()
     raft = net.elect("a")
     net.settle()
@@ -122,8 +122,8 @@ def test_a_transfer_lasts_as_long_as_it_may() -> None:
 
 
 @pytest.mark.parametrize("data", [b"", b"first"])
-def test_a_server_goes_on_alone_with_what_is_left(data: bytes) -> None:
-    """What can be read is there, and the given entry follows; where nothing is left a state takes its place."""
+def test_sole_member_recovers_the_readable_prefix_of_its_log(data: bytes) -> None:
+    """The readable entries are kept, the given entry follows them, and both survive a restart."""
     net = Net(1)
     net.elect("a")
     for number in range(4):
@@ -145,8 +145,8 @@ def test_a_server_goes_on_alone_with_what_is_left(data: bytes) -> None:
     assert net.data("a") == left + ([data] if data else [])
 
 
-def test_a_state_takes_the_place_of_a_log_of_which_nothing_is_left() -> None:
-    """The group goes on behind it, also after a restart."""
+def test_sole_member_recovers_from_a_snapshot_if_its_log_is_destroyed() -> None:
+    """The given snapshot replaces the destroyed log, and the group continues after it."""
     net = Net(1)
     net.elect("a")
     net.propose("a", b"lost")

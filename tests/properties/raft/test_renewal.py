@@ -1,4 +1,4 @@
-"""A leader counts on a follower for no more than it has, whatever is under way to it."""
+"""A leader never assumes that a follower has more entries than it does, whatever messages are in flight."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ LARGE = 64 << 10
 
 
 def settle(net: Net) -> None:
-    """Deliver all but entries and heartbeats for ``b``."""
+    """Deliver all messages except entries and heartbeats for ``b``."""
     while net.wire:
         message = net.wire.pop(0)
         if message.target != B or not isinstance(message, AppendEntries):
@@ -23,8 +23,8 @@ def settle(net: Net) -> None:
             assert progress.match <= net.rafts[B].last_index
 
 
-def test_a_renewed_state_machine_says_nothing_of_the_log_behind_it() -> None:
-    """What the leader has let go of meanwhile is sent to a follower that has only its state anew."""
+def test_follower_catches_up_after_replacing_its_state_by_a_snapshot() -> None:
+    """A follower that replaced only its state machine still gets the entries that the leader has dropped meanwhile."""
     net = Net()
     leader = net.elect("a")
     net.propose("a", b"before")
@@ -45,8 +45,8 @@ def test_a_renewed_state_machine_says_nothing_of_the_log_behind_it() -> None:
     assert net.data("b")[-40:] == net.data("c")[-40:]
 
 
-def test_a_server_whose_log_had_a_hole_votes_when_it_hears_that_all_is_committed() -> None:
-    """The heartbeat that says so is enough: nothing more need be written."""
+def test_heartbeat_unfences_a_server_that_has_repaired_its_log() -> None:
+    """A heartbeat with the commit index restores the server's vote, without any further entry being written."""
     net = Net()
     net.elect("a")
     for number in range(5):
@@ -58,7 +58,7 @@ def test_a_server_whose_log_had_a_hole_votes_when_it_hears_that_all_is_committed
     raft = net.crash(B, keep=True)
     assert raft.fenced
     net.rafts[A].step_down(net.now)
-    while all(each.role is not Role.LEADER for each in net.rafts.values()):  # the others elect one
+    while all(each.role is not Role.LEADER for each in net.rafts.values()):  # The other two elect a leader.
         if net.wire:
             message = net.wire.pop(0)
             if B not in (message.source, message.target):
@@ -66,12 +66,12 @@ def test_a_server_whose_log_had_a_hole_votes_when_it_hears_that_all_is_committed
         else:
             net.fire(min((A, C), key=lambda name: net.rafts[name].next_deadline() or 0))
     leader = net.leader()
-    net.run(2 * leader.state.config.heartbeat, down=A if leader.me == C else C)  # so nothing commits without it
+    net.run(2 * leader.state.config.heartbeat, down=A if leader.me == C else C)  # Nothing commits without b.
     assert (raft.fenced, raft.commit) == (False, leader.commit)
 
 
-def test_how_often_a_disk_was_synced_tells_no_states_apart() -> None:
-    """A server that has synced once more, and nothing else, is the same to the explorer."""
+def test_sync_count_does_not_affect_the_state_fingerprint() -> None:
+    """An additional sync without any other change gives the same state for the model checker."""
     net = Net()
     net.elect("a")
     net.run(2 * SECOND)
@@ -83,8 +83,8 @@ def test_how_often_a_disk_was_synced_tells_no_states_apart() -> None:
         assert raft.fingerprint() == before
 
 
-def test_the_others_campaign_one_after_the_other_when_the_leader_is_gone() -> None:
-    """The first of them does at once, and each next one a little later, so that they split no votes."""
+def test_followers_stagger_their_elections_when_the_leader_is_lost() -> None:
+    """The first follower campaigns at once and each other one a little later, which avoids split votes."""
     net = Net(5)
     net.elect("a")
     net.run(2 * SECOND)
@@ -99,16 +99,16 @@ def test_the_others_campaign_one_after_the_other_when_the_leader_is_gone() -> No
 
 @pytest.mark.req("CLU-REC-001")
 @pytest.mark.parametrize(("commit", "fenced"), [(0, False), (1, False), (2, True)])
-def test_only_a_server_that_lacks_what_was_committed_has_no_vote(commit: int, *, fenced: bool) -> None:
-    """It begins with nothing, and gets one entry: more that is committed it may have had, and promised."""
+def test_empty_server_is_fenced_only_if_it_lacks_committed_entries(commit: int, *, fenced: bool) -> None:
+    """An empty server gets one entry. If more are committed, it may have acknowledged them before it lost its disk."""
     net = Net(sync=False)
     net.finish_sync(B)
     net.deliver(AppendEntries(A, B, 1, 0, 0, commit, [Entry(1, 1, EntryKind.NOOP, b"")]))
     assert net.rafts[B].fenced == fenced
 
 
-def test_a_server_that_waits_for_a_leader_need_not_be_told_twice() -> None:
-    """What it has heard of a leader meanwhile counts."""
+def test_repeated_await_leader_changes_nothing() -> None:
+    """A second call keeps what the server has learned about a leader since the first."""
     net = Net()
     net.elect("a")
     net.propose("a", b"x")
@@ -122,8 +122,8 @@ def test_a_server_that_waits_for_a_leader_need_not_be_told_twice() -> None:
     assert raft.fingerprint() == before
 
 
-def test_a_server_that_waits_for_a_leader_heeds_no_earlier_one() -> None:
-    """A leader before the named term may not know of all that was committed: the server refuses its entries."""
+def test_server_awaiting_a_term_refuses_entries_from_older_leaders() -> None:
+    """A leader of an earlier term may not have all committed entries, so the server refuses its entries."""
     net = Net()
     net.elect("a")
     raft = net.rafts[B]
@@ -135,8 +135,8 @@ def test_a_server_that_waits_for_a_leader_heeds_no_earlier_one() -> None:
     assert (net.data("b"), raft.fenced, raft.term >= 5) == ([b"x"], False, True)
 
 
-def test_a_server_that_waits_for_a_leader_remembers_its_vote() -> None:
-    """It gives no second one in the same term, when it votes again."""
+def test_server_awaiting_a_leader_does_not_vote_twice_in_a_term() -> None:
+    """When the server may vote again, it grants no second vote in the same term."""
     net = Net()
     net.elect("a")
     raft = net.rafts[B]
@@ -150,10 +150,10 @@ def test_a_server_that_waits_for_a_leader_remembers_its_vote() -> None:
 
 
 @pytest.mark.parametrize("term", [1, 9])
-def test_a_server_may_wait_for_a_leader_again(term: int) -> None:
-    """Each time it votes for no other before it holds all that its leader knew to be committed when it was heard first.
+def test_server_stays_fenced_until_it_reaches_the_first_seen_commit(term: int) -> None:
+    """After each ``await_leader``, the server is fenced until it reaches the first commit index that it hears of.
 
-    More is committed all the time.
+    The leader's commit index keeps advancing meanwhile.
     """
     net = Net()
     net.elect("a")
@@ -169,8 +169,8 @@ def test_a_server_may_wait_for_a_leader_again(term: int) -> None:
         assert not raft.fenced
 
 
-def test_what_a_renewed_server_had_behind_its_new_state_outlives_a_restart() -> None:
-    """The snapshot takes the place of the state machine, and all entries that follow it stay in the log."""
+def test_entries_after_a_replacement_snapshot_survive_a_restart() -> None:
+    """The snapshot replaces the state machine, and all later entries stay in the log."""
     net = Net()
     leader = net.elect("a")
     net.propose("a", b"before")
@@ -193,8 +193,8 @@ def test_what_a_renewed_server_had_behind_its_new_state_outlives_a_restart() -> 
     assert net.data("b") == [b"one", b"two"]
 
 
-def test_a_renewed_server_knows_that_its_new_state_is_committed() -> None:
-    """A snapshot may be ahead of what the server has heard of commits."""
+def test_replacement_snapshot_advances_the_commit_index() -> None:
+    """A snapshot may be ahead of the commit index that the server knows."""
     net = Net()
     leader = net.elect("a")
     net.run(2 * SECOND)

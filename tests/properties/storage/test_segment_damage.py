@@ -1,4 +1,4 @@
-"""What is damaged in a log of segments is told exactly, and nothing else is lost with it."""
+"""Damage to a segmented log is reported precisely, and undamaged records stay readable."""
 
 from __future__ import annotations
 
@@ -18,17 +18,17 @@ from tests.support.failing_disk import FailingDisk
 
 OFFSET: Final = (1 << SEGMENT_SHIFT) - 1
 records = st.tuples(st.booleans(), st.integers(0, 9), st.booleans())
-"""Whether it is an entry, its size, and whether it is damaged."""
+"""For each record: whether it is an entry, its size, and whether it is damaged."""
 
 
 def flipped(data: bytes, at: int) -> bytes:
-    """Return ``data`` with another byte at ``at``."""
+    """Return ``data`` with one bit of the byte at ``at`` flipped."""
     return data[:at] + bytes([data[at] ^ 1]) + data[at + 1 :]
 
 
 @given(st.lists(records, min_size=1, max_size=9), st.data())
-def test_every_hole_says_which_entries_are_missing(drawn: list[tuple[bool, int, bool]], data: st.DataObject) -> None:
-    """Entries and loose pieces around damaged ones are read, and a hole ends with the first of them."""
+def test_each_hole_reports_the_missing_entries(drawn: list[tuple[bool, int, bool]], data: st.DataObject) -> None:
+    """Entries and other records around the damage are read, and a hole ends at the first readable record."""
     disk = MemoryDisk()
     segments = Segments(disk, "s")
     segments.roll(b"")
@@ -70,7 +70,7 @@ def test_every_hole_says_which_entries_are_missing(drawn: list[tuple[bool, int, 
 
 
 def older_files() -> tuple[MemoryDisk, Segments, dict[int, int]]:
-    """Return a log of three files, of which two are older, in use and written to their end; and their sizes."""
+    """Return a log of three files, and the sizes of the two older files, which are complete and still in use."""
     disk = MemoryDisk()
     segments = Segments(disk, "s")
     for state in (b"", b"state", b"another"):
@@ -81,8 +81,8 @@ def older_files() -> tuple[MemoryDisk, Segments, dict[int, int]]:
     return disk, segments, dict(segments.usage.in_use())
 
 
-def test_older_files_are_told_that_miss_their_end() -> None:
-    """However much is cut off, the file is named with what it has; one that cannot be read hides no other."""
+def test_truncated_older_segment_is_reported() -> None:
+    """A truncated file is reported with its remaining size. An unreadable file does not hide a truncated one."""
     whole, segments, sizes = older_files()
     assert [*sizes] == [1, 2]
     assert (segments.shortened(), segments.check()) == ([], "")
@@ -100,8 +100,8 @@ def test_older_files_are_told_that_miss_their_end() -> None:
             assert again.shortened() == [found]
 
 
-def test_a_damaged_byte_of_an_older_file_is_found() -> None:
-    """Whichever it is of header and records, the check says in which file, and where the record with it begins."""
+def test_corrupt_byte_in_an_older_segment_is_located() -> None:
+    """For a corrupt byte in the header or in a record, the check reports the file and the start of that record."""
     whole, segments, sizes = older_files()
     for number, size in sizes.items():
         name = segments.name(number)
@@ -115,8 +115,8 @@ def test_a_damaged_byte_of_an_older_file_is_found() -> None:
             assert again.check() == f"{name} is damaged at byte {begin}"
 
 
-def test_a_hole_is_a_record_of_what_is_missing() -> None:
-    """It names the file, the bytes and the reason."""
+def test_hole_reports_file_byte_range_and_reason() -> None:
+    """A hole gives the file, the byte range and the reason."""
     disk, segments, _ = older_files()
     at = segments.append(1, b"entry") & OFFSET
     segments.flush()
@@ -126,21 +126,21 @@ def test_a_hole_is_a_record_of_what_is_missing() -> None:
 
 
 class Masked:
-    """A cipher for tests: it knows what a piece belongs to."""
+    """A test cipher that binds the data to its context."""
 
     def seal(self, data: bytes, context: bytes) -> bytes:
-        """Return ``data`` backwards, behind what it belongs to."""
+        """Return ``context`` followed by the reversed ``data``."""
         return context + data[::-1]
 
     def open(self, sealed: bytes, context: bytes) -> bytes:
-        """Return what was sealed."""
+        """Return the plaintext."""
         if not sealed.startswith(context):
             raise WrongKey("it belongs to something else")
         return sealed[len(context) :][::-1]
 
 
-def test_a_sealed_log_is_read_with_its_cipher_alone() -> None:
-    """Entries, pieces and states are each sealed for their place, and none of them stands on the disk as it is."""
+def test_encrypted_log_is_readable_only_with_its_cipher() -> None:
+    """Entries, other records and checkpoints are each encrypted for their position, and none is stored as plaintext."""
     disk = MemoryDisk()
     segments = Segments(disk, "s", Masked())
     segments.open()

@@ -1,4 +1,4 @@
-"""A file of a log goes when nothing of it is in use, and was not when the two newest states were written."""
+"""A segment file is deleted once it is unused, and was also unused at the two newest checkpoints."""
 
 from __future__ import annotations
 
@@ -17,17 +17,17 @@ HEADER = 40
 
 @dataclass
 class File:
-    """What is in use of one file, piece by piece."""
+    """The model of one file: the records that are still in use."""
 
     pieces: list[int] = field(default_factory=list)
     size: int = 0
     is_kept: bool = False
     empty_states: int = 0
-    """How many states in a row were written while nothing of it was in use."""
+    """The number of consecutive checkpoints that were written while the file was unused."""
 
 
 class FilesAreInUse(RuleBasedStateMachine):
-    """The counts of files are those of a list of pieces for each."""
+    """The usage counts of the files match a list of records for each file."""
 
     def __init__(self) -> None:
         super().__init__()
@@ -37,12 +37,12 @@ class FilesAreInUse(RuleBasedStateMachine):
         self.newest, self.written = 1, HEADER
 
     def unused(self) -> list[int]:
-        """Return the older files of which nothing is in use."""
+        """Return the older files that are unused."""
         return [n for n, file in self.files.items() if file.size and not file.pieces and not file.is_kept]
 
     @rule(sizes=st.lists(st.integers(1, 100), min_size=1, max_size=3))
     def put(self, sizes: list[int]) -> None:
-        """Put pieces into the newest file."""
+        """Add records to the newest file."""
         for size in sizes:
             self.usage.claim((self.newest << SEGMENT_SHIFT) | self.written, size)
             self.files.setdefault(self.newest, File()).pieces.append(size)
@@ -51,7 +51,7 @@ class FilesAreInUse(RuleBasedStateMachine):
     @precondition(lambda self: any(file.pieces for file in self.files.values()))
     @rule(choice=st.integers(0, 50), rest=st.booleans())
     def release(self, choice: int, rest: bool) -> None:  # noqa: FBT001 - Hypothesis gives it by name
-        """Let go of one piece, or of all pieces of its file but one."""
+        """Release one record, or all records of its file but one."""
         held = [number for number, file in self.files.items() for _ in file.pieces]
         number = held[choice % len(held)]
         pieces = self.files[number].pieces
@@ -60,12 +60,12 @@ class FilesAreInUse(RuleBasedStateMachine):
 
     @rule()
     def release_unknown(self) -> None:
-        """What was in a file that is gone is released in vain."""
+        """Release a record of a file that does not exist, which has no effect."""
         self.usage.release((self.newest + 5) << SEGMENT_SHIFT, 3)
 
     @rule()
     def release_all(self) -> None:
-        """Let go of everything."""
+        """Release all records."""
         self.usage.release_all()
         for file in self.files.values():
             file.pieces.clear()
@@ -73,14 +73,14 @@ class FilesAreInUse(RuleBasedStateMachine):
     @precondition(lambda self: self.files)
     @rule(choice=st.integers(0, 50))
     def damage(self, choice: int) -> None:
-        """Find a file damaged: it stays for ever."""
+        """Mark a file as damaged, so that it is never deleted."""
         number = [*self.files][choice % len(self.files)]
         self.usage.keep(number)
         self.files[number].is_kept = True
 
     @rule()
     def begin_another(self) -> None:
-        """Write a state, and begin another file with it."""
+        """Write a checkpoint, which starts a new file."""
         self.usage.close(self.newest, self.written)
         self.files.setdefault(self.newest, File()).size = self.written
         unused = self.unused()
@@ -93,7 +93,7 @@ class FilesAreInUse(RuleBasedStateMachine):
 
     @rule(back=st.integers(0, 3))
     def bury(self, back: int) -> None:
-        """Let files go at once, for what was in them stands somewhere else now."""
+        """Drop unused files at once, because their contents have moved elsewhere."""
         self.usage.drop_unused(self.newest - back)
         for number in self.unused():
             if number != self.newest - back:
@@ -102,13 +102,13 @@ class FilesAreInUse(RuleBasedStateMachine):
 
     @rule(among=st.none() | st.lists(st.integers(1, 9)))
     def remove(self, among: list[int] | None) -> None:
-        """Take the files that can go, all or some: none is told twice."""
+        """Take all or some of the deletable files. No file is returned twice."""
         assert self.usage.take_dead(among) == [n for n in self.gone if among is None or n in among]
         self.gone = [number for number in self.gone if among is not None and number not in among]
 
     @rule()
     def start_again(self) -> None:
-        """Go on from what was written; files that could go then are unknown."""
+        """Reload the usage from its saved form, which omits the files that were already deletable."""
         writer = Writer()
         self.usage.write(writer)
         self.usage = SegmentUsage()
@@ -118,7 +118,7 @@ class FilesAreInUse(RuleBasedStateMachine):
 
     @invariant()
     def agree(self) -> None:
-        """Both know the same files, of which the same can go, is in use, or is worth being emptied."""
+        """The usage and the model agree on which files exist, are deletable, are in use or are worth compacting."""
         usage, files = self.usage, self.files
         assert [number for number in range(self.newest + 9) if number in usage] == sorted(files)
         assert usage.in_use() == [(n, file.size) for n, file in files.items() if file.size and file.pieces]

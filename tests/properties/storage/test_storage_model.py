@@ -1,4 +1,4 @@
-"""Fixed traces of the model-based test of storage, and proof that it finds the faults of version 0.3.0."""
+"""Fixed traces for the model-based test of storage, and proof that the test finds the bugs of version 0.3.0."""
 
 from __future__ import annotations
 
@@ -64,14 +64,14 @@ _BURSTS_AND_DELETES: Final = {
 
 @pytest.mark.req("STR-SEQ-004", "STR-MDEL-001", "CLU-REC-001", "CLU-REC-010")
 @pytest.mark.parametrize("seed", range(12))
-def test_a_random_trace_leaves_exactly_the_messages_of_the_model(seed: int) -> None:
+def test_random_trace_leaves_exactly_the_modelled_messages(seed: int) -> None:
     """No trace loses a message, keeps an erased one, or leaks disk space or memory."""
     trace = random_trace(0, seed, FIXED)
     play(trace, draw_schedule(trace, seed))
 
 
 @pytest.mark.parametrize("number", FOUND)
-def test_a_trace_that_once_failed_leaves_exactly_the_messages_of_the_model(number: int) -> None:
+def test_recorded_regression_leaves_exactly_the_modelled_messages(number: int) -> None:
     """The recorded steps do not change with the generator."""
     with ZipFile(_RECORDED) as archive:
         case = msgspec.json.decode(archive.read(f"{number}.json"), type=Case)
@@ -79,7 +79,7 @@ def test_a_trace_that_once_failed_leaves_exactly_the_messages_of_the_model(numbe
 
 
 @pytest.mark.parametrize("path", sorted(_RECORDED.with_name("found").glob("*.json")), ids=lambda path: path.stem)
-def test_a_shrunk_trace_that_once_failed_leaves_exactly_the_messages_of_the_model(path: Path) -> None:
+def test_shrunk_regression_leaves_exactly_the_modelled_messages(path: Path) -> None:
     """Each file holds a ``Case``, and its name describes the fault."""
     case = msgspec.json.decode(path.read_bytes(), type=Case)
     play(case.trace, case.schedule)

@@ -1,4 +1,4 @@
-"""A store of thousands of messages, in memory and on disk, with gaps of any size, is a dict by sequence."""
+"""A message store with thousands of messages and gaps of any size behaves like a dict, in memory and on disk."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ SUBJECTS: Final = (b"a", b"b", b"often", b"often", b"often", b"a.long.one")
 
 @dataclass(frozen=True)
 class Kept:
-    """What was stored at a sequence."""
+    """The message stored at a sequence."""
 
     subject: bytes
     header_size: int
@@ -34,7 +34,7 @@ class Kept:
 
 
 class Stores:
-    """A store beside a dict that holds the same."""
+    """A store, together with a dict that models it."""
 
     def __init__(self, rng: Random, kind: StorageKind) -> None:
         self.rng, self.kind = rng, kind
@@ -61,17 +61,17 @@ class Stores:
         self.last_ts = self.now
 
     def jump(self) -> None:
-        """Leave out some sequences, or a million."""
+        """Skip a few sequences, or a million."""
         self.last += self.rng.choice([1, 1_500, 1_000_000])
         self.store.pass_over(self.last + 1)
 
     def skip(self) -> None:
-        """Give a sequence to no message."""
+        """Use up a sequence without storing a message."""
         self.last, self.last_ts = self.last + 1, self.now
         assert self.store.skip(self.now) == self.last
 
     def remove(self) -> None:
-        """Remove the first ones, some here and there, or all of a subject."""
+        """Remove the first messages, random ones, all on one subject, or the last two."""
         seqs = sorted(self.held)
         named = self.rng.choice(SUBJECTS)
         for seq in self.rng.choice(
@@ -86,13 +86,13 @@ class Stores:
             del self.held[seq]
 
     def clear(self) -> None:
-        """Remove everything, and perhaps move on."""
+        """Remove all messages, and sometimes advance the sequence."""
         following = self.last + self.rng.choice([-1, 0, 5])
         assert self.store.clear(following) == len(self.held)
         self.held, self.last = {}, max(self.last, following - 1)
 
     def settle(self) -> None:
-        """Put messages on the disk, and give up files of which little is in use."""
+        """Write messages to disk, and compact sparsely used files."""
         paging.spill_to_disk(self.store, self.rng.choice([0, 2, 500]))
         if self.bodies is not None:
             self.segments.roll(b"")
@@ -102,7 +102,7 @@ class Stores:
             self.segments.clean()
 
     def start_again(self) -> None:
-        """Go on with what is on the disk."""
+        """Reload the store from disk."""
         if self.bodies is not None:
             writer = Writer()
             paging.write_index(self.store, writer)
@@ -111,7 +111,7 @@ class Stores:
             assert self.store.lost == []
 
     def agree(self) -> None:
-        """Compare both."""
+        """Check that the store matches the model."""
         store, held = self.store, self.held
         seqs = sorted(held)
         pages = sorted({seq // ROWS for seq in seqs})
@@ -132,7 +132,7 @@ class Stores:
         self.search(seqs)
 
     def look_at(self, seq: int) -> None:
-        """Look at one message and its neighbours on its subject."""
+        """Check one message and its neighbours on the same subject."""
         kept, message = self.held[seq], self.store.must_get(seq)
         assert seq in self.store
         assert Kept(message.subject, message.header_size, message.body, message.ts) == kept
@@ -143,7 +143,7 @@ class Stores:
         assert (newer.seq if newer else 0) == ([*same, 0][position + 1])
 
     def search(self, seqs: list[int]) -> None:
-        """Look for messages from somewhere on."""
+        """Check searches and counts from a random start sequence."""
         store, subjects = self.store, {seq: kept.subject for seq, kept in self.held.items()}
         start = self.rng.choice([*seqs, self.last, 1]) + self.rng.choice([-1, 0, 1])
         end = start + self.rng.choice([0, 1, 10, 2_000, 2_000_000])
@@ -172,8 +172,8 @@ class Stores:
 @pytest.mark.parametrize("kind", [StorageKind.MEMORY, StorageKind.FILE])
 @pytest.mark.parametrize("seed", range(8))
 @pytest.mark.long
-def test_a_store_is_a_dict(seed: int, kind: StorageKind) -> None:
-    """Whatever is stored, removed, left out and put on the disk, every way to look for messages finds what is there."""
+def test_store_matches_a_dict_model(seed: int, kind: StorageKind) -> None:
+    """After any appends, removals, gaps and writes to disk, every kind of lookup matches the model."""
     run = Stores(Random(seed), kind)
     often = [run.append, run.append, run.append, run.jump, run.skip, run.remove, run.settle, run.start_again]
     for _ in range(40):
@@ -183,7 +183,7 @@ def test_a_store_is_a_dict(seed: int, kind: StorageKind) -> None:
 
 @pytest.mark.parametrize("seed", range(8))
 def test_lost_index_pages_are_rebuilt_from_the_messages(seed: int) -> None:
-    """Every message is found again, linked, counted and weighed as before."""
+    """After the rebuild, every message is found, and the links, counts and sizes are as before."""
     run = Stores(Random(seed), StorageKind.FILE)
     for step in (run.append, run.append, run.jump, run.append, run.remove, run.append, run.append, run.append):
         step()
@@ -208,14 +208,14 @@ def test_lost_index_pages_are_rebuilt_from_the_messages(seed: int) -> None:
 
 @pytest.mark.parametrize("kind", [StorageKind.MEMORY, StorageKind.FILE])
 @pytest.mark.parametrize("seed", range(12))
-def test_what_is_counted_ahead_is_what_is_there_in_the_end(seed: int, kind: StorageKind) -> None:
-    """Whatever comes and goes while a consumer's messages are counted in parts, the sum is that of one look."""
+def test_incremental_count_is_exact_despite_concurrent_changes(seed: int, kind: StorageKind) -> None:
+    """If messages are added and removed during an incremental count, the total still equals that of a single scan."""
     run = Stores(Random(seed), kind)
     while len(run.held) < 3_000:
         run.append()
     run.settle()
     patterns, seq = run.rng.choice([[b"often"], [b"a", b"b"], [b"only.*"]]), run.rng.choice([2, 700, 2_500])
-    begin_tally(run.store, [b"b"], 1)  # for another consumer
+    begin_tally(run.store, [b"b"], 1)  # This tally is for another consumer.
     tally = begin_tally(run.store, patterns, seq)
     changes = [run.append, run.append, run.remove, run.settle, run.skip]
     for _ in range(run.rng.randint(0, 6)):
@@ -224,12 +224,12 @@ def test_what_is_counted_ahead_is_what_is_there_in_the_end(seed: int, kind: Stor
     wanted = [
         each for each, kept in run.held.items() if each >= seq and any(matches(p, kept.subject) for p in patterns)
     ]
-    for _ in range(2):  # the second time nothing was counted ahead
+    for _ in range(2):  # The second count has no tally to start from.
         assert count_from(run.store, patterns, seq) == len(wanted)
 
 
-def test_what_a_large_purge_leaves_is_freed_in_parts() -> None:
-    """As much at a time as is asked for, and what is little goes at once."""
+def test_memory_of_a_large_purge_is_freed_incrementally() -> None:
+    """A large purge frees the requested amount in each step, and a small purge frees everything at once."""
     for count, is_large in ((1_000, False), (9_000, True)):
         store = MessageStore(StorageKind.MEMORY)
         for number in range(count):
@@ -242,12 +242,12 @@ def test_what_a_large_purge_leaves_is_freed_in_parts() -> None:
             parts += 1
         assert parts == (
             9 + 1 + 36 if is_large else 0
-        )  # the messages, their table, and subjects at four times the cost
+        )  # The messages, their table, and the subjects, which cost four times as much.
 
 
 @pytest.mark.parametrize(("size", "left"), [(1, 4_096), (3_000, 1_400)])
-def test_a_store_on_disk_keeps_few_messages_in_memory(size: int, left: int) -> None:
-    """It says when there are too many, by number or by size; a stream that is gone keeps none."""
+def test_file_store_bounds_its_message_cache(size: int, left: int) -> None:
+    """The store signals when too many messages are cached, by count or by size. A deleted stream caches none."""
     run = Stores(Random(1), StorageKind.FILE)
     for _ in range(9_000):
         run.store.append(b"a", 0, bytes(size), 1)
@@ -259,8 +259,8 @@ def test_a_store_on_disk_keeps_few_messages_in_memory(size: int, left: int) -> N
     assert (run.store.is_gone, len(run.store.cached), len(run.store.subjects)) == (True, 0, 0)
 
 
-def test_a_file_that_was_emptied_goes() -> None:
-    """With the bodies of its messages the parts of their index that stood in it are somewhere else."""
+def test_compacted_segment_file_is_deleted() -> None:
+    """Compaction moves the file's index pages as well as its message bodies."""
     run = Stores(Random(1), StorageKind.FILE)
     while len(run.held) < 3_000:
         run.append()
@@ -276,8 +276,8 @@ def test_a_file_that_was_emptied_goes() -> None:
     run.agree()
 
 
-def test_a_file_goes_with_the_last_of_its_messages() -> None:
-    """What is removed is in use no more, one message after the other."""
+def test_segment_file_is_deleted_with_its_last_message() -> None:
+    """Removing the messages one by one leaves the file unused."""
     run = Stores(Random(1), StorageKind.FILE)
     for _ in range(3):
         run.append()

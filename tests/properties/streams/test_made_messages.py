@@ -1,4 +1,4 @@
-"""What a stream stores of its own accord, for a schedule or for a message that grew too old, and when it does not."""
+"""Messages that a stream generates itself, for a schedule or for an expired message."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ def offer(subject: bytes, timestamp: int, *headers: tuple[bytes, bytes]) -> Publ
 @pytest.mark.req("STR-SCH-005")
 @pytest.mark.parametrize("wanted", [False, True])
 @pytest.mark.parametrize("following", [ONCE, b"2030-01-01T00:00:00Z"])
-def test_a_schedule_stays_until_it_has_fired_for_the_last_time(following: bytes, *, wanted: bool) -> None:
-    """Its message is stored where a consumer wants it, and takes a sequence in any case; later nothing comes of it."""
+def test_schedule_is_kept_until_its_last_firing(following: bytes, *, wanted: bool) -> None:
+    """A firing always takes a sequence, but is stored only if there is interest. A removed schedule never fires."""
     stream = Stream(StreamConfig("S", subjects=["s", "t"], allow_msg_schedules=True), 0, DEFAULT)
     schedule = offer(b"s", SECOND, (b"Nats-Schedule", b"@every 5s"), (b"Nats-Schedule-Target", b"t"))
     assert isinstance(stream.publish(schedule, wanted=True), Stored)
@@ -40,7 +40,7 @@ def test_a_schedule_stays_until_it_has_fired_for_the_last_time(following: bytes,
 
     stream.remove(1)
     held = len(stream.store)
-    for timestamp, now in ((9, 9), (7, 9)):  # time moves on, and never back
+    for timestamp, now in ((9, 9), (7, 9)):  # The stream's time never moves back.
         outcome = stream.fire(Fire(1, following, timestamp * SECOND), wanted=wanted)
         assert isinstance(outcome, Removed)
         assert (outcome.count, len(stream.store), stream.store.last_seq, stream.timestamp) == (0, held, 2, now * SECOND)
@@ -56,8 +56,10 @@ def test_a_schedule_stays_until_it_has_fired_for_the_last_time(following: bytes,
         ([(b"Nats-Marker-Reason", b"MaxAge")], False),
     ],
 )
-def test_the_last_message_of_a_subject_leaves_a_marker(headers: list[tuple[bytes, bytes]], *, is_marked: bool) -> None:
-    """It does when it grows too old, unless it said itself that there is nothing on its subject."""
+def test_expiry_of_a_subjects_last_message_leaves_a_marker(
+    headers: list[tuple[bytes, bytes]], *, is_marked: bool
+) -> None:
+    """The last message of a subject leaves a marker when it expires, unless it is itself a marker or a KV purge."""
     config = StreamConfig(
         "S", subjects=["a"], max_age=5 * SECOND, allow_msg_ttl=True, subject_delete_marker_ttl=9 * SECOND
     )
@@ -75,8 +77,10 @@ def test_the_last_message_of_a_subject_leaves_a_marker(headers: list[tuple[bytes
 
 @pytest.mark.req("STR-EXP-003", "STR-EXP-004")
 @pytest.mark.parametrize(("named", "expected", "is_stored"), [(b"", 1, True), (b"b", 2, True), (b"b", 1, False)])
-def test_a_condition_may_be_about_another_subject(named: bytes, expected: int, *, is_stored: bool) -> None:
-    """The last sequence that is expected is that of the named subject, else of the message's own."""
+def test_expected_last_subject_sequence_can_name_another_subject(
+    named: bytes, expected: int, *, is_stored: bool
+) -> None:
+    """The expected last sequence refers to the named subject, or to the message's own subject if none is named."""
     stream = Stream(StreamConfig("S", subjects=["*"]), 0, DEFAULT)
     for subject in (b"a", b"b"):
         stream.publish(offer(subject, 1), wanted=True)

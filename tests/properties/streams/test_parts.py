@@ -1,4 +1,4 @@
-"""What is removed in parts, or by the disk, is what one look through the messages would remove."""
+"""Incremental removals from a stream give the same result as a single pass over its messages."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ SUBJECTS = (b"a", b"b", b"a.b", b"a.c", b"b.a.c")
 
 
 def filled(rng: Random) -> Stream:
-    """Return a stream with forty messages, of which some are gone."""
+    """Return a stream of forty messages, some of which have been deleted."""
     stream = Stream(StreamConfig("S"), 0, DEFAULT)
     for _ in range(40):
         stream.store.append(rng.choice(SUBJECTS), 0, b"x", 1)
@@ -47,12 +47,12 @@ def filled(rng: Random) -> Stream:
 
 
 def held(stream: Stream) -> list[tuple[int, bytes]]:
-    """Return what a stream has."""
+    """Return the sequence and the subject of each stored message."""
     return [(message.seq, message.subject) for message in stream.store.messages()]
 
 
 def applied(stream: Stream, entries: Iterable[StreamEntry]) -> int:
-    """Apply ``entries``; return how many messages they have removed, as they say and as is told to consumers."""
+    """Apply ``entries``, and return the number of removed messages, which must match what consumers are told."""
     count = 0
     stream.take_removed()
     for entry in entries:
@@ -66,8 +66,8 @@ def applied(stream: Stream, entries: Iterable[StreamEntry]) -> int:
 
 @pytest.mark.req("STR-PRG-002", "STR-PRG-004")
 @pytest.mark.parametrize("seed", range(30))
-def test_a_purge_in_parts_is_a_purge(seed: int) -> None:
-    """However large the parts are, what matches goes, what is new meanwhile stays, and the count is right."""
+def test_purge_in_ranges_equals_a_single_purge(seed: int) -> None:
+    """With ranges of any size, matching messages are removed, newer messages stay, and the count is right."""
     rng = Random(seed)
     stream = filled(rng)
     pattern = rng.choice([b"", b">", b"a", b"a.*", b"*.a.>", b"none"])
@@ -89,8 +89,8 @@ def test_a_purge_in_parts_is_a_purge(seed: int) -> None:
 
 @pytest.mark.req("STR-PRG-006")
 @pytest.mark.parametrize("seed", range(15))
-def test_a_purge_keeps_the_newest_that_match(seed: int) -> None:
-    """As many as it says, of all that match together."""
+def test_purge_with_keep_retains_the_newest_matches(seed: int) -> None:
+    """``keep`` counts all matching messages together."""
     rng = Random(seed)
     stream, keep, pattern = filled(rng), rng.randint(1, 9), rng.choice([b"", b"a", b"*.*"])
     before = held(stream)
@@ -100,8 +100,8 @@ def test_a_purge_keeps_the_newest_that_match(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(15))
-def test_what_is_too_much_for_a_lower_limit_goes_in_parts(seed: int) -> None:
-    """In the end each subject has its newest messages; no part removes more than it has."""
+def test_incremental_trim_keeps_the_newest_messages_per_subject(seed: int) -> None:
+    """After all ranges are trimmed, each subject has its newest messages. A trim removes nothing outside its range."""
     rng = Random(seed)
     stream, keep, part = filled(rng), rng.randint(1, 4), rng.choice([3, 10, 100])
     before = held(stream)
@@ -138,8 +138,8 @@ def _deleted(error: str) -> ApiError:
         (StreamConfig("S", storage=StorageKind.MEMORY), DeleteMessage(0, 9), table.SEQUENCE_NOT_FOUND.filled(0)),
     ],
 )
-def test_what_may_not_be_removed_stays(config: StreamConfig, entry: StreamEntry, error: ApiError) -> None:
-    """The answer says why, and nothing but the time has changed."""
+def test_refused_purge_or_delete_removes_nothing(config: StreamConfig, entry: StreamEntry, error: ApiError) -> None:
+    """The error gives the reason, and only the stream's timestamp changes."""
     stream = Stream(config, 0, DEFAULT)
     for _ in range(4):
         stream.store.append(b"a", 0, b"x", 1)
@@ -152,23 +152,23 @@ def test_what_may_not_be_removed_stays(config: StreamConfig, entry: StreamEntry,
 
 
 @pytest.mark.req("STR-MDEL-002")
-def test_a_stream_that_never_had_a_message_has_none_to_delete() -> None:
-    """Sequence 0 is below the first one there, too."""
+def test_deleting_sequence_zero_of_a_new_stream_finds_no_message() -> None:
+    """Sequence 0 is below the first sequence even if the stream has never had a message."""
     outcome = Stream(StreamConfig("S"), 0, DEFAULT).apply(DeleteMessage(0, 9))
     assert isinstance(outcome, Refused)
     assert outcome.error == _deleted("no message found")
 
 
 @pytest.mark.parametrize("limit", [0, 1, 5])
-def test_no_message_is_larger_than_the_largest(limit: int) -> None:
-    """One as large is stored, and one with a byte more is refused."""
+def test_max_msg_size_is_an_inclusive_limit(limit: int) -> None:
+    """A message of exactly the limit is stored, and one with a byte more is refused."""
     stream = Stream(StreamConfig("S", subjects=["a"], max_msg_size=limit), 0, DEFAULT)
     assert isinstance(stream.publish(Publish(b"a", 0, bytes(limit), 1), wanted=True), Stored)
     assert isinstance(stream.publish(Publish(b"a", 0, bytes(limit + 1), 1), wanted=True), Refused)
 
 
-def test_a_new_configuration_says_how_many_messages_it_has_removed() -> None:
-    """Those that it has no room for, whichever limit is lower now."""
+def test_config_update_reports_the_number_of_removed_messages() -> None:
+    """An update reports how many messages it removed to meet its new limits."""
     for limits, count in ((StreamConfig("S", max_msgs=7), 25), (StreamConfig("S", max_msgs_per_subject=100), 0)):
         stream = filled(Random(1))
         assert applied(stream, [Configure(encode_config(limits), 9)]) == count
@@ -176,8 +176,8 @@ def test_a_new_configuration_says_how_many_messages_it_has_removed() -> None:
 
 @pytest.mark.req("STR-ROL-005")
 @pytest.mark.parametrize(("rollup", "left"), [(b"", [1, 2]), (b"sub", [1, 2]), (b"all", [])])
-def test_what_no_consumer_wants_takes_a_sequence(rollup: bytes, left: list[int]) -> None:
-    """Only where it was to replace the whole stream, that goes."""
+def test_message_without_interest_takes_a_sequence_but_is_not_stored(rollup: bytes, left: list[int]) -> None:
+    """A skipped message removes other messages only if it is a rollup of the whole stream."""
     stream = Stream(StreamConfig("S", subjects=["*"], allow_rollup_hdrs=True), 0, DEFAULT)
     for subject in (b"a", b"b"):
         stream.publish(Publish(subject, 0, b"x", 1), wanted=True)
@@ -192,8 +192,8 @@ def test_what_no_consumer_wants_takes_a_sequence(rollup: bytes, left: list[int])
 @pytest.mark.parametrize(
     ("config", "left"), [(StreamConfig("S", max_msgs=1), [2]), (StreamConfig("S", max_bytes=1), [])]
 )
-def test_the_smallest_limits_are_limits(config: StreamConfig, left: list[int]) -> None:
-    """A stream for one message has the newest, and one for a single byte has none."""
+def test_max_msgs_and_max_bytes_of_one_are_enforced(config: StreamConfig, left: list[int]) -> None:
+    """A stream with ``max_msgs`` 1 keeps the newest message, and one with ``max_bytes`` 1 keeps none."""
     config.subjects = ["a"]
     stream = Stream(config, 0, DEFAULT)
     for _ in range(2):
@@ -201,8 +201,8 @@ def test_the_smallest_limits_are_limits(config: StreamConfig, left: list[int]) -
     assert [seq for seq, _ in held(stream)] == left
 
 
-def test_a_message_that_no_consumer_wanted_is_known_by_its_id() -> None:
-    """It comes a second time as a duplicate of the sequence that it took; a stream that is gone keeps nothing."""
+def test_message_without_interest_is_still_deduplicated() -> None:
+    """A repeat is a duplicate of the sequence that the skipped message took. A deleted stream forgets all IDs."""
     stream = Stream(StreamConfig("S", subjects=["a"], duplicate_window=9), 0, DEFAULT)
     block = build(b"", [(b"Nats-Msg-Id", b"1")])
     stream.publish(Publish(b"a", 0, b"x", 1), wanted=True)

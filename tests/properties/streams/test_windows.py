@@ -1,4 +1,4 @@
-"""A message ID is known as long as its window lasts, and no nanosecond longer."""
+"""A message ID is remembered for exactly the duplicate window, to the nanosecond."""
 
 from __future__ import annotations
 
@@ -11,8 +11,8 @@ from refjs.stream.duplicate_window import DuplicateWindow
 
 @pytest.mark.req("STR-DUP-001", "STR-DUP-002")
 @pytest.mark.parametrize("seed", range(20))
-def test_an_id_is_known_for_its_window(seed: int) -> None:
-    """From the moment of its message on, whatever is stored, forgotten and asked for meanwhile."""
+def test_message_id_is_remembered_for_exactly_the_duplicate_window(seed: int) -> None:
+    """The window starts at the message's timestamp, regardless of other insertions, expiries and lookups."""
     rng, window, now = Random(seed), DuplicateWindow(10), 0
     stored: dict[bytes, tuple[int, int]] = {}
     for seq in range(1, 200):

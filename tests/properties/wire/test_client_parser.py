@@ -1,4 +1,4 @@
-"""The client's side of the wire: it reads what the server's side writes."""
+"""The client's parser reads what the server's encoder writes."""
 
 from __future__ import annotations
 
@@ -51,10 +51,10 @@ def frames(draw: st.DrawFn) -> tuple[bytes, tuple[object, ...]]:
 
 @pytest.mark.req("PRO-OPS-007", "PRO-OPS-015", "PRO-INF-001")
 @given(st.lists(frames(), max_size=6), st.data())
-def test_what_the_server_encodes_is_what_the_client_parses(
+def test_client_parses_server_frames_in_any_chunks(
     sent: list[tuple[bytes, tuple[object, ...]]], data: st.DataObject
 ) -> None:
-    """Every frame the server encodes is parsed back to itself, in any pieces."""
+    """Every frame that the server encodes is parsed back unchanged, however the bytes are split."""
     parser = client.ClientParser()
     parts = data.draw(pieces(b"".join(frame for frame, _ in sent)))
     events = [plain(event) for part in parts for event in parser.feed(part)]
@@ -62,7 +62,7 @@ def test_what_the_server_encodes_is_what_the_client_parses(
 
 
 def read(parts: list[bytes]) -> list[tuple[object, ...]] | None:
-    """Return the events of ``parts``; None where they are no protocol."""
+    """Return the events of ``parts``, or None if they violate the protocol."""
     parser = client.ClientParser()
     try:
         return [plain(event) for part in parts for event in parser.feed(part)]
@@ -78,6 +78,6 @@ fragments = st.one_of(
 
 
 @given(st.lists(fragments, max_size=6).map(b"".join), st.data())
-def test_noise_is_read_alike_in_any_pieces(noise: bytes, data: st.DataObject) -> None:
-    """Bytes that are no protocol raise the one error that says so, and others give events, however they arrive."""
+def test_arbitrary_bytes_parse_the_same_in_any_chunks(noise: bytes, data: st.DataObject) -> None:
+    """Invalid bytes raise only ``ProtocolError`` and valid bytes give the same events, however they are split."""
     assert read(data.draw(pieces(noise))) == read([noise])

@@ -16,7 +16,7 @@ from refjs.types.digits import U64_MAX
     st.lists(st.binary()),
     st.lists(st.text()),
 )
-def test_what_is_written_is_read(
+def test_written_values_round_trip(
     scalars: tuple[int, int, bool, bytes, str], numbers: list[int], blobs: list[bytes], texts: list[str]
 ) -> None:
     """A reader returns, in order, the values that a writer wrote, and then nothing is left."""
@@ -36,8 +36,8 @@ def test_what_is_written_is_read(
 
 
 @given(st.binary(max_size=24))
-def test_bytes_are_refused_or_canonical(data: bytes) -> None:
-    """Bytes that a reader accepts are exactly those that a writer makes of what was read."""
+def test_arbitrary_bytes_are_refused_or_canonical(data: bytes) -> None:
+    """If a reader accepts some bytes, writing the decoded values gives exactly those bytes."""
     reader, writer = Reader(data), Writer()
     try:
         values = (reader.u64(), reader.i64(), reader.flag(), reader.u64s(), reader.blobs(), reader.texts())
@@ -54,13 +54,13 @@ def test_bytes_are_refused_or_canonical(data: bytes) -> None:
 
 
 @pytest.mark.parametrize("data", [b"", b"\x80", b"\x80\x00", b"\xff" * 10, b"\xff" * 9 + b"\x02", b"\x80" * 11])
-def test_a_number_cut_overlong_or_too_large_is_refused(data: bytes) -> None:
-    """A varint that is cut short, not of the shortest form, or above 64 bits is no number."""
+def test_truncated_overlong_or_oversized_varint_is_refused(data: bytes) -> None:
+    """A varint that is truncated, not in its shortest form, or above 64 bits is refused."""
     with pytest.raises(CorruptData):
         Reader(data).u64()
 
 
-def test_an_announced_length_is_checked_before_it_is_believed() -> None:
+def test_length_prefix_beyond_the_data_is_refused() -> None:
     """A list or blob longer than the data is refused without reserving memory for it."""
     writer = Writer()
     writer.u64(U64_MAX)
@@ -69,14 +69,14 @@ def test_an_announced_length_is_checked_before_it_is_believed() -> None:
             read()
 
 
-def test_a_digest_is_of_fixed_size_and_tells_data_apart() -> None:
+def test_digest_has_16_bytes_and_differs_for_different_data() -> None:
     """A digest has 16 bytes and differs where the data differ."""
     assert len(digest(b"")) == 16
     assert digest(b"a") != digest(b"b")
 
 
 @given(st.lists(st.integers(0, U64_MAX)) | st.lists(st.integers(0, 1 << 32)))
-def test_a_column_is_read_as_it_was_written(numbers: list[int]) -> None:
+def test_number_column_round_trips_and_checks_its_length(numbers: list[int]) -> None:
     """Long columns of numbers survive, and a column of another length is refused."""
     writer = Writer()
     writer.column(numbers)

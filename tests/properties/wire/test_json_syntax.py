@@ -1,4 +1,4 @@
-"""The JSON reader agrees with the standard library on what is JSON, and with nothing but words on what is not."""
+"""The JSON reader accepts what the standard library accepts, and refuses everything else with an error message."""
 
 from __future__ import annotations
 
@@ -37,8 +37,8 @@ def plain(node: Json) -> Plain:
 
 
 @given(value=values, indent=st.sampled_from([None, 1]), ascii_only=st.booleans())
-def test_json_is_read_as_it_was_written(value: Plain, indent: int | None, *, ascii_only: bool) -> None:
-    """Whatever the standard library writes, with blanks and escapes or without, is read as the same value."""
+def test_json_from_the_standard_library_round_trips(value: Plain, indent: int | None, *, ascii_only: bool) -> None:
+    """Output of the standard library is read as the same value, with or without whitespace and escapes."""
     text = json.dumps(value, indent=indent, ensure_ascii=ascii_only).encode()
     node = read_value(text)
     assert plain(node) == value
@@ -46,8 +46,8 @@ def test_json_is_read_as_it_was_written(value: Plain, indent: int | None, *, asc
 
 
 @given(st.lists(values, max_size=4))
-def test_a_body_is_a_sequence_of_values(several: list[Plain]) -> None:
-    """Values follow one another with blanks between them."""
+def test_whitespace_separated_values_are_all_read(several: list[Plain]) -> None:
+    """A body may hold several values that are separated by whitespace."""
     nodes, fault = read_values(" \n".join(json.dumps(value) for value in several).encode())
     assert [plain(node) for node in nodes] == several
     assert fault == ""
@@ -63,7 +63,7 @@ def fault_of(body: bytes) -> str | None:
 
 
 def is_json(text: str) -> bool:
-    """Ask the standard library, without its NaN and Infinity."""
+    """Return whether the standard library accepts ``text``, not counting NaN and Infinity."""
     try:
         json.loads(text, parse_constant=int)
     except ValueError:
@@ -72,7 +72,7 @@ def is_json(text: str) -> bool:
 
 
 @given(st.binary(max_size=60) | st.text('{}[]",:\\u09aeE+-. \ntrfalsn', max_size=30).map(str.encode))
-def test_any_bytes_are_json_or_refused_in_words(body: bytes) -> None:
+def test_reader_accepts_the_same_bytes_as_the_standard_library(body: bytes) -> None:
     """No bytes break the reader, and it refuses what the standard library refuses."""
     fault = fault_of(body)
     assert fault != ""
@@ -80,7 +80,7 @@ def test_any_bytes_are_json_or_refused_in_words(body: bytes) -> None:
 
 
 @given(st.text(st.characters(codec="utf-8")))
-def test_what_is_quoted_reads_back(text: str) -> None:
+def test_quoted_text_round_trips_and_is_html_safe(text: str) -> None:
     """A quoted text is a JSON string of the same text, without a character that HTML or JavaScript might mistake."""
     quoted = quote(text)
     assert json.loads(quoted) == text

@@ -1,4 +1,4 @@
-"""A hub whose leaf speaks nonsense goes on as if nothing were."""
+"""A hub is unaffected by a leaf node that sends garbage."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ WORDS = (
 
 @pytest.mark.req("LEAF-OPS-001", "LEAF-OPS-004")
 @given(st.booleans(), st.lists(st.one_of(st.sampled_from(WORDS), st.binary(max_size=8)), max_size=12))
-def test_noise_harms_nobody_else(domain: bool, noise: list[bytes]) -> None:  # noqa: FBT001 (drawn)
-    """Whatever a stranger sends after its CONNECT, clients of the hub hear each other and its books are right."""
+def test_garbage_from_a_leaf_does_not_affect_hub_clients(domain: bool, noise: list[bytes]) -> None:  # noqa: FBT001 (drawn)
+    """Whatever a leaf sends after CONNECT, the hub's clients still exchange messages and its invariants hold."""
     net = Net()
     hub = net.server("hub", "hub" if domain else "")
     here, there = hub.client(b"SUB mine 1"), hub.client()

@@ -1,4 +1,4 @@
-"""The leaf protocol on the wire: what one server writes the other reads, in any pieces, and nothing else breaks it."""
+"""The leaf node parser reads what the encoder writes, however it is split, and survives any other input."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ from refjs.wire.operations import Connect, Ignored, Ping, Pong, Violation
 from tests.support.wire_ops import pieces
 
 words = st.binary(min_size=1, max_size=8).map(lambda raw: bytes(byte for byte in raw if byte > 32) or b"x")
-"""Subjects and queues that are no sign of the protocol's own."""
+"""Subjects and queues that are not markers of the protocol itself."""
 
 names = words.filter(lambda word: word not in {b"+", b"|"})
 texts = st.text(st.characters(min_codepoint=48, max_codepoint=0x2FF), max_size=12)
@@ -70,10 +70,10 @@ def frames(draw: st.DrawFn) -> tuple[bytes, tuple[object, ...]]:
 
 @pytest.mark.req("LEAF-OPS-001", "LEAF-OPS-002", "LEAF-OPS-003")
 @given(st.lists(frames(), max_size=6), st.data())
-def test_what_one_server_encodes_the_other_parses(
+def test_leaf_frames_round_trip_in_any_chunks(
     sent: list[tuple[bytes, tuple[object, ...]]], data: st.DataObject
 ) -> None:
-    """Every frame is parsed back to itself, in any pieces."""
+    """Every frame is parsed back unchanged, however the bytes are split."""
     parts = data.draw(pieces(b"".join(frame for frame, _ in sent)))
     assert fed(parts) == [operation for _, operation in sent]
 
@@ -102,8 +102,8 @@ def test_what_one_server_encodes_the_other_parses(
     ),
     st.data(),
 )
-def test_any_bytes_in_any_pieces_are_the_same_operations(whole: bytes, data: st.DataObject) -> None:
-    """Whatever comes, the pieces make no difference, and a violation is the last operation."""
+def test_arbitrary_bytes_parse_the_same_in_any_chunks(whole: bytes, data: st.DataObject) -> None:
+    """The result does not depend on how the bytes are split, and no operation follows a violation."""
     operations = fed([whole], max_payload=8)
     assert fed(data.draw(pieces(whole)), max_payload=8) == operations
     assert all(operation[0] != "Violation" for operation in operations[:-1])
@@ -132,15 +132,15 @@ def test_any_bytes_in_any_pieces_are_the_same_operations(whole: bytes, data: st.
         (b"\x00\xff", ("Violation", "Unknown Protocol Operation")),
     ],
 )
-def test_unusual_lines_mean_what_they_mean_to_nats_server(line: bytes, expected: tuple[object, ...]) -> None:
-    """What is right in form, and what closes the connection, with which words."""
+def test_unusual_lines_are_parsed_as_nats_server_parses_them(line: bytes, expected: tuple[object, ...]) -> None:
+    """Each line is either accepted or closes the connection with the expected error text."""
     assert fed([line + b"\r\n"], max_payload=1000) == [expected]
 
 
 @pytest.mark.req("LEAF-CON-001", "LEAF-CON-004")
 @given(st.lists(texts, max_size=3), texts, texts, st.one_of(st.none(), subject_lists))
-def test_info_survives_the_wire(urls: list[str], name: str, account: str, imports: SubjectList | None) -> None:
-    """What one server says of itself the other understands."""
+def test_leaf_info_round_trips(urls: list[str], name: str, account: str, imports: SubjectList | None) -> None:
+    """A server parses the INFO that another server encodes."""
     said = LeafInfo("ID", name, "2.15.1")
     said.urls, said.account, said.imports = urls, account, imports
     heard = parse_info(said.encode())
@@ -152,8 +152,8 @@ def test_info_survives_the_wire(urls: list[str], name: str, account: str, import
 
 @pytest.mark.req("LEAF-CON-002")
 @given(texts, texts, st.lists(texts, max_size=3), st.sampled_from(["hub", "isolate"]))
-def test_connect_survives_the_wire(name: str, domain: str, deny: list[str], flag: str) -> None:
-    """What a server that connects says of itself the other understands."""
+def test_leaf_connect_round_trips(name: str, domain: str, deny: list[str], flag: str) -> None:
+    """A server parses the CONNECT that a connecting server encodes."""
     said = LeafConnect()
     said.name, said.domain, said.deny_imports = name, domain, deny
     said.is_hub, said.isolate = flag == "hub", flag == "isolate"
@@ -164,7 +164,7 @@ def test_connect_survives_the_wire(name: str, domain: str, deny: list[str], flag
 
 
 @given(st.binary(max_size=40))
-def test_no_handshake_record_breaks_its_reader(text: bytes) -> None:
-    """Bytes that are no record are read as none."""
+def test_invalid_info_or_connect_parses_as_none(text: bytes) -> None:
+    """Bytes that are not a JSON object are parsed as None, without an exception."""
     assert parse_info(text) is None or text.strip().startswith(b"{")
     assert parse_leaf_connect(text) is None or text.strip().startswith(b"{")

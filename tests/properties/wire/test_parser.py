@@ -1,4 +1,4 @@
-"""The parser of the client protocol: any bytes, in any pieces, within its memory."""
+"""The parser of the client protocol handles any bytes, however they are split, in bounded memory."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.support.wire_ops import pieces, plain
 LINE_MAX: Final = 40
 PAYLOAD_MAX: Final = 24
 
-# Whole operations, their beginnings, and what is almost one of them; the limits above are within reach.
+# Complete operations, prefixes of operations and near misses. Some of them reach the limits above.
 FRAGMENTS: Final = [
     b"PUB a 2\r\nhi\r\n",
     b"PUB a b 0\r\n\r\n",
@@ -77,7 +77,7 @@ def test_any_split_gives_the_same_operations(conversation: bytes, data: st.DataO
 
 @pytest.mark.req("PRO-OPS-002")
 @pytest.mark.parametrize("line", [b"PUB ab 2\r\n", b"PUB ab cd 2\r\n", b"HPUB ab 0 2\r\n", b"HPUB ab cd 0 2\r\n"])
-def test_a_line_that_resembles_the_previous_one_is_parsed_on_its_own_merits(line: bytes) -> None:
+def test_line_similar_to_the_previous_one_is_parsed_independently(line: bytes) -> None:
     """Changing any one byte of a repeated control line gives the same result as the general parser."""
     for at, byte in product(range(len(line)), b" \t\r\nxH1"):
         changed = line[:at] + bytes([byte]) + line[at + 1 :]
@@ -86,7 +86,7 @@ def test_a_line_that_resembles_the_previous_one_is_parsed_on_its_own_merits(line
 
 
 @given(st.lists(conversations, max_size=5))
-def test_memory_is_bounded(parts: list[bytes]) -> None:
+def test_parser_buffers_at_most_one_line_or_payload(parts: list[bytes]) -> None:
     """Between reads a parser keeps no more than one control line or one payload."""
     parser = small_parser()
     for part in parts:
@@ -98,7 +98,7 @@ def test_memory_is_bounded(parts: list[bytes]) -> None:
 
 @pytest.mark.req("PRO-OPS-011")
 @given(conversations, conversations)
-def test_nothing_follows_a_violation(conversation: bytes, more: bytes) -> None:
+def test_parser_yields_nothing_after_a_protocol_violation(conversation: bytes, more: bytes) -> None:
     """A violation is the last operation of its read, and later reads yield nothing."""
     parser = small_parser()
     operations = parser.feed(conversation)
@@ -113,7 +113,7 @@ sids = st.integers(1, 10**6).map(lambda number: b"%d" % number)
 
 @pytest.mark.req("PRO-OPS-002", "PRO-OPS-004", "PRO-OPS-005", "PRO-OPS-006")
 @given(st.data())
-def test_what_a_client_encodes_is_what_the_server_parses(data: st.DataObject) -> None:
+def test_server_parses_client_operations_in_any_chunks(data: st.DataObject) -> None:
     """Every operation a client encodes is parsed back to itself, whatever its payload."""
     expected: list[tuple[object, ...]] = []
     sent = [client.connect(b'{"headers":true}')]
@@ -142,7 +142,7 @@ def test_what_a_client_encodes_is_what_the_server_parses(data: st.DataObject) ->
 
 
 @pytest.mark.req("PRO-OPS-013")
-def test_max_payload_can_change() -> None:
+def test_changed_max_payload_applies_to_the_next_publish() -> None:
     """The limit on payloads is read for each operation, so that the broker may change it (account limits)."""
     parser = Parser()
     assert parser.feed(b"PUB a 5\r\nhello\r\n") != []

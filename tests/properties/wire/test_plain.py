@@ -1,4 +1,4 @@
-"""Configurations as canonical bytes."""
+"""Stream and consumer configurations survive their canonical encoding."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ maps = st.dictionaries(texts, texts, max_size=2)
 
 
 @given(st.builds(StreamConfig, metadata=maps))
-def test_a_stream_configuration_survives(config: StreamConfig) -> None:
-    """Whatever a stream's configuration says is read back as it was written, and written again as it was read."""
+def test_stream_config_round_trips(config: StreamConfig) -> None:
+    """Any stream configuration is decoded to an equal one, which encodes to the same bytes."""
     written = encode_config(config)
     assert decode_stream_config(written) == config
     assert encode_config(decode_stream_config(written)) == written
 
 
-def test_a_configuration_that_was_read_is_nobody_elses() -> None:
-    """What is changed in one does not appear in the next that is read from the same bytes."""
+def test_decoded_configs_share_no_mutable_state() -> None:
+    """Changing a decoded configuration does not affect the next one that is decoded from the same bytes."""
     written = encode_config(
         StreamConfig(subjects=["a"], metadata={"a": "b"}, placement=Placement(tags=["a"]), sources=[StreamSource("A")])
     )
@@ -39,8 +39,8 @@ def test_a_configuration_that_was_read_is_nobody_elses() -> None:
 
 
 @given(st.builds(ConsumerConfig, metadata=maps))
-def test_a_consumer_configuration_survives(config: ConsumerConfig) -> None:
-    """Whatever a consumer's configuration says is read back as it was written, and written again as it was read."""
+def test_consumer_config_round_trips(config: ConsumerConfig) -> None:
+    """Any consumer configuration is decoded to an equal one, which encodes to the same bytes."""
     written = encode_config(config)
     assert decode_consumer_config(written) == config
     assert encode_config(decode_consumer_config(written)) == written

@@ -1,4 +1,4 @@
-"""The short way to encode publishes writes what the canonical one does, whatever came before."""
+"""The fast encoder for publishes writes the canonical encoding, whatever it encoded before."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ publishes = st.builds(
 
 @given(st.lists(publishes, max_size=8))
 def test_publishes_in_a_row_are_encoded_canonically(entries: list[Publish]) -> None:
-    """What is kept of one message never shows in the next."""
+    """State that the encoder caches for one message never leaks into the next."""
     encoder = PublishEncoder(b"p")
     for entry in entries:
         writer = Writer()
@@ -29,8 +29,8 @@ def test_publishes_in_a_row_are_encoded_canonically(entries: list[Publish]) -> N
 
 
 @given(st.integers(0, 20_000) | st.integers(0, U64_MAX))
-def test_a_known_varint_is_what_the_writer_writes(value: int) -> None:
-    """Also at the borders of what is known."""
+def test_cached_varint_matches_the_writer(value: int) -> None:
+    """``varint`` matches the writer, including at the boundaries of its cache."""
     writer = Writer()
     writer.u64(value)
     assert varint(value) == writer.done()

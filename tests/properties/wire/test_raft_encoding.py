@@ -45,14 +45,14 @@ messages = st.one_of(
 
 
 @given(messages)
-def test_a_message_survives_the_wire(message: Message) -> None:
-    """What is encoded is decoded to an equal message."""
+def test_raft_message_round_trips(message: Message) -> None:
+    """An encoded message is decoded to an equal message."""
     assert decode(encode(message)) == message
 
 
 @given(messages, st.data())
-def test_a_message_that_was_cut_is_refused(message: Message, data: st.DataObject) -> None:
-    """No proper beginning of a message is a message."""
+def test_truncated_message_is_refused(message: Message, data: st.DataObject) -> None:
+    """No proper prefix of an encoded message can be decoded."""
     encoded = encode(message)
     try:
         decode(encoded[: data.draw(st.integers(0, len(encoded) - 1))])
@@ -62,7 +62,7 @@ def test_a_message_that_was_cut_is_refused(message: Message, data: st.DataObject
 
 
 @given(st.binary(max_size=60))
-def test_any_bytes_are_a_message_or_refused(data: bytes) -> None:
+def test_arbitrary_bytes_are_refused_or_canonical(data: bytes) -> None:
     """Bytes are refused with ``CorruptData``, or are exactly those of the message they decode to."""
     for read in (decode_entry, decode_members, decode_snapshot):
         with suppress(CorruptData):
@@ -75,6 +75,6 @@ def test_any_bytes_are_a_message_or_refused(data: bytes) -> None:
 
 
 @given(groups)
-def test_members_survive_the_log(members: Members) -> None:
+def test_member_list_round_trips(members: Members) -> None:
     """A list of members is decoded as it was encoded."""
     assert decode_members(encode_members(members)) == members

@@ -1,4 +1,4 @@
-"""The route protocol: what one server writes the other reads, in any pieces, and no bytes do any harm."""
+"""The route parser reads what the encoder writes, however it is split, and survives any other input."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ any_interest = st.builds(list.__add__, interest, of_leaves)
 
 @st.composite
 def routed(draw: st.DrawFn) -> RouteTo:
-    """A client's message, whose headers are a part of it."""
+    """A routed client message, whose body includes its headers."""
     body = draw(st.binary(max_size=40))
     header_size = draw(st.integers(0, len(body)))
     queues = draw(st.lists(st.binary(max_size=4), max_size=3))
@@ -81,7 +81,7 @@ def traced(draw: st.DrawFn) -> RouteTo:
 
 @st.composite
 def appends(draw: st.DrawFn) -> AppendEntries:
-    """Entries that follow each other, in terms that never fall."""
+    """Consecutive entries whose terms never decrease."""
     prev, terms = draw(st.integers(0, 1000)), sorted(draw(st.lists(st.integers(0, 9), min_size=2, max_size=6)))
     data = draw(st.binary(max_size=10))
     entries = [Entry(prev + 1 + at, term, EntryKind.NORMAL, data) for at, term in enumerate(terms[1:-1])]
@@ -169,13 +169,13 @@ def plain(value: object) -> object:
 
 
 @given(messages)
-def test_a_message_survives_the_route(message: PeerMessage) -> None:
-    """What is encoded is decoded to an equal message."""
+def test_peer_message_round_trips(message: PeerMessage) -> None:
+    """An encoded message is decoded to an equal message."""
     assert plain(codec.decode(codec.encode(message))) == plain(message)
 
 
 @given(st.one_of(st.binary(max_size=80), messages.map(codec.encode)), st.data())
-def test_any_bytes_are_a_message_or_refused(content: bytes, data: st.DataObject) -> None:
+def test_arbitrary_bytes_are_refused_or_canonical(content: bytes, data: st.DataObject) -> None:
     """Bytes are refused with ``CorruptData``, or are exactly those of the message they decode to."""
     changed = bytearray(content)
     if changed and data.draw(st.booleans()):
@@ -185,14 +185,16 @@ def test_any_bytes_are_a_message_or_refused(content: bytes, data: st.DataObject)
 
 
 @given(hellos)
-def test_a_hello_survives_the_route(hello: Hello) -> None:
-    """A server is understood as it introduces itself."""
+def test_route_hello_round_trips(hello: Hello) -> None:
+    """A server's hello is decoded to an equal hello."""
     assert parse_hello(hello.encode()) == hello
 
 
 @given(hellos, st.lists(messages, max_size=5), st.data())
-def test_any_pieces_give_the_same(hello: Hello, sent: list[PeerMessage], data: st.DataObject) -> None:
-    """However the network cuts a conversation, the same operations come of it."""
+def test_route_traffic_parses_the_same_in_any_chunks(
+    hello: Hello, sent: list[PeerMessage], data: st.DataObject
+) -> None:
+    """The parser gives the same operations however the network splits the bytes."""
     whole = (
         frames.answer(hello)
         + b"".join([frames.frame(each) for each in sent])
@@ -214,8 +216,8 @@ LARGE: Final = GroupMessage(
 
 
 @given(st.lists(st.one_of(messages, st.just(LARGE)), max_size=5))
-def test_a_turn_is_told_in_frames(sent: list[PeerMessage]) -> None:
-    """What a turn has for a server is the frames of its messages, one after the other, and nothing is done here."""
+def test_messages_for_one_peer_are_written_as_consecutive_frames(sent: list[PeerMessage]) -> None:
+    """A turn's output for a peer is the frames of its messages in order, and no local effects remain."""
     here, reported = frames.split([SendPeer(ServerId("b"), each) for each in sent])
     assert here == []
     assert sum(outgoing.count for outgoing in reported.values()) == len(sent)
@@ -224,7 +226,7 @@ def test_a_turn_is_told_in_frames(sent: list[PeerMessage]) -> None:
 
 
 @given(st.booleans(), st.lists(st.binary(max_size=40), max_size=6))
-def test_any_bytes_are_operations_or_one_violation(framed: bool, noise: list[bytes]) -> None:  # noqa: FBT001 - drawn
+def test_arbitrary_bytes_give_at_most_one_final_violation(framed: bool, noise: list[bytes]) -> None:  # noqa: FBT001 - drawn
     """No bytes break the parser; after a violation it reads nothing more."""
     parser = RouteParser()
     operations = parser.feed(frames.WELCOME) if framed else []
@@ -255,8 +257,8 @@ def test_any_bytes_are_operations_or_one_violation(framed: bool, noise: list[byt
         ),
     ],
 )
-def test_what_no_server_would_say_is_refused(message: PeerMessage, reason: str) -> None:
-    """A message that would do harm behind the door is a violation at it, which says why."""
+def test_malformed_peer_message_is_a_violation_with_a_reason(message: PeerMessage, reason: str) -> None:
+    """The parser refuses a message that would harm the core, and gives the reason."""
     welcomed, violation = RouteParser().feed(frames.WELCOME + frames.frame(message))
     assert isinstance(welcomed, Welcomed)
     assert isinstance(violation, RouteViolation)

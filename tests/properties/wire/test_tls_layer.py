@@ -1,4 +1,4 @@
-"""TLS on any bytes: what a client says arrives whatever its cuts, and noise is refused without harm."""
+"""The TLS layer delivers a client's data however it is split, and safely refuses garbage."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ GREETING = b"INFO {} \r\n"
 
 
 class Site:
-    """A server's settings, and what a client trusts."""
+    """A server's TLS settings, and a client context that trusts them."""
 
     def __init__(self, directory: Path) -> None:
         authority = Authority(directory)
@@ -43,14 +43,14 @@ def _site(tmp_path_factory: pytest.TempPathFactory) -> Site:
 
 @final
 class Peer:
-    """A client's end, in memory."""
+    """An in-memory TLS client."""
 
     def __init__(self, context: ssl.SSLContext) -> None:
         self.incoming, self.outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
         self.session = context.wrap_bio(self.incoming, self.outgoing, server_hostname="localhost")
 
     def shake(self) -> bool:
-        """Go on with the handshake; tell whether it is done."""
+        """Continue the handshake, and return whether it is complete."""
         try:
             self.session.do_handshake()
         except ssl.SSLWantReadError:
@@ -58,14 +58,14 @@ class Peer:
         return True
 
     def shake_or_fail(self) -> bool:
-        """Go on with the handshake; tell whether it is done, or over."""
+        """Continue the handshake, and return whether it has completed or failed."""
         try:
             return self.shake()
         except ssl.SSLError:
             return True
 
     def heard(self) -> bytes:
-        """Return what was said."""
+        """Return the received plaintext."""
         try:
             return self.session.read(1 << 16)
         except ssl.SSLWantReadError:
@@ -73,7 +73,7 @@ class Peer:
 
 
 def deliver(layer: TlsLayer, wire: Wire, peer: Peer, sizes: Iterator[int]) -> None:
-    """Hand over what the client wrote, in pieces, and what was written back."""
+    """Pass the client's output to the server in chunks, and the server's output back to the client."""
     data = peer.outgoing.read()
     while data and not wire.closed:
         size = next(sizes)
@@ -84,8 +84,10 @@ def deliver(layer: TlsLayer, wire: Wire, peer: Peer, sizes: Iterator[int]) -> No
 
 
 @given(STARTS, SIZES, st.lists(st.binary(min_size=1, max_size=500), max_size=4))
-def test_any_cuts(site: Site, start: TlsStart, sizes: list[int], said: list[bytes]) -> None:
-    """However records are cut into reads, the handshake succeeds, and both sides hear what the other one said."""
+def test_handshake_and_data_survive_any_chunking(
+    site: Site, start: TlsStart, sizes: list[int], said: list[bytes]
+) -> None:
+    """However records are split into reads, the handshake succeeds and each side receives the other's data."""
 
     async def play() -> None:
         listener, wire, peer = Listener(), Wire(), Peer(site.context)
@@ -111,8 +113,8 @@ def test_any_cuts(site: Site, start: TlsStart, sizes: list[int], said: list[byte
 
 
 @given(STARTS, st.lists(st.binary(max_size=60), max_size=6), st.booleans(), st.integers(0, 2000))
-def test_noise(site: Site, start: TlsStart, noise: list[bytes], begun: bool, place: int) -> None:  # noqa: FBT001 (Hypothesis)
-    """Noise instead of a handshake, in it, or after it, ends the connection at most, and nothing is said in plain."""
+def test_garbage_leaks_no_plaintext(site: Site, start: TlsStart, noise: list[bytes], begun: bool, place: int) -> None:  # noqa: FBT001 (Hypothesis)
+    """Garbage before, during or after the handshake at most closes the connection, and no plaintext is sent."""
 
     async def play() -> None:
         listener, wire, peer = Listener(), Wire(), Peer(site.context)

@@ -1,4 +1,4 @@
-"""WebSocket on any bytes: what a client may send arrives whatever its cuts, and what it may not send harms nobody."""
+"""The WebSocket layer delivers valid frames however they are split, and survives invalid ones."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ pytestmark = pytest.mark.req("CFG-WS-003")
 
 @st.composite
 def messages(draw: st.DrawFn) -> tuple[bytes, bytes]:
-    """A stream of bytes, and frames that carry it: of either kind, fragmented, compressed, with pings between."""
+    """A stream of bytes, and frames that carry it: text or binary, fragmented, compressed and mixed with pings."""
     stream, sent = b"", b""
     for body in draw(st.lists(st.binary(max_size=300), max_size=6)):
         stream += body
@@ -42,7 +42,7 @@ def messages(draw: st.DrawFn) -> tuple[bytes, bytes]:
 
 
 @given(messages(), st.lists(st.integers(0, 3000), max_size=8))
-def test_any_cuts(message: tuple[bytes, bytes], cuts: list[int]) -> None:
+def test_data_survives_any_framing_compression_and_chunking(message: tuple[bytes, bytes], cuts: list[int]) -> None:
     """However a stream is framed, compressed and cut into reads, it arrives as it was, and every ping is answered."""
     stream, sent = message
     edges = [0, *sorted(min(cut, len(sent)) for cut in cuts), len(sent)]
@@ -54,15 +54,15 @@ def test_any_cuts(message: tuple[bytes, bytes], cuts: list[int]) -> None:
 
 
 @given(st.binary(max_size=2000), st.booleans())
-def test_what_is_sent_is_read(body: bytes, compressed: bool) -> None:  # noqa: FBT001 (Hypothesis passes it)
-    """A frame of ours carries what it was given, compressed only where that was agreed upon."""
+def test_outgoing_frame_is_compressed_only_if_negotiated(body: bytes, compressed: bool) -> None:  # noqa: FBT001 (Hypothesis passes it)
+    """An outgoing frame carries the given payload, and is compressed only if compression was negotiated."""
     ((first, payload),) = frames(Frames(compressed=compressed, max_payload=lambda: 1 << 20).frame(body))
     assert payload == body
     assert first == (0xC2 if compressed and len(body) > 64 else 0x82)
 
 
 def noise() -> st.SearchStrategy[bytes]:
-    """Bytes that look like frames for a while."""
+    """Bytes that partly resemble valid frames."""
     piece = st.one_of(
         st.binary(max_size=40),
         st.builds(
@@ -81,8 +81,8 @@ def noise() -> st.SearchStrategy[bytes]:
 @given(
     st.one_of(st.just(request(Sec_WebSocket_Extensions=DEFLATE)), st.just(request()), st.binary(max_size=200)), noise()
 )
-def test_nothing_harms_us(head: bytes, sent: bytes) -> None:
-    """Whatever comes instead of a request, and of frames, the connection goes on or is closed, and nothing raises."""
+def test_arbitrary_handshake_and_frames_raise_no_exception(head: bytes, sent: bytes) -> None:
+    """Arbitrary bytes in place of the HTTP request and the frames at most close the connection, and never raise."""
 
     async def play() -> None:
         listener, wire = Listener(), Wire()
@@ -104,7 +104,7 @@ def test_nothing_harms_us(head: bytes, sent: bytes) -> None:
     asyncio.run(play())
 
 
-def test_no_more_is_inflated_than_may_come() -> None:
+def test_decompression_bomb_is_limited_to_max_payload() -> None:
     """A few bytes that inflate to many cost no more memory than ``max_payload``."""
     bomb = frame(BINARY, deflate(bytes(1 << 24)), reserved=0x40)
     taken = Frames(compressed=True, max_payload=lambda: 1 << 10)

@@ -52,7 +52,7 @@ class Faults(Session):
         return names
 
     def pause(self) -> None:
-        """Do nothing but what precedes every fault."""
+        """Do nothing beyond the preparation that precedes every fault."""
 
     def pipeline(self) -> None:
         self.pipelined = self.draws.choice([2, 5, 30])

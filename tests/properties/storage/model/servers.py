@@ -39,7 +39,7 @@ class Servers(ClusterNet):
     """A standalone server if ``size`` is 1, and otherwise a cluster."""
 
     def __init__(self, size: int, seed: int, keys: Keyring, options: dict[str, Any]) -> None:
-        """``options`` has ``sync_always``, the ``capacity`` of each disk, and the arguments of ``ClusterNet``."""
+        """``options`` holds ``sync_always``, the ``capacity`` of each disk, and the arguments of ``ClusterNet``."""
         options = dict(options)
         sync_always, capacity = options.pop("sync_always"), options.pop("capacity")
         self.is_cluster = size > 1

@@ -85,7 +85,7 @@ class Session:
         return self._client
 
     def note(self, text: object) -> None:
-        """Add ``text`` to the latest line of the diary."""
+        """Append ``text`` to the latest line of the run's log."""
         self.diary[-1] += f" {text}"
 
     def start_all(self) -> None:
