@@ -1,7 +1,7 @@
-"""Prints the event hash of many short runs: ``python -m tests.sim.determinism FIRST COUNT``, a line for each seed.
+"""``python -m tests.sim.determinism FIRST COUNT`` prints the event hash of many short runs, one line per seed.
 
-Two processes that print the same lines have had the same runs, whatever their hash seeds and their Python.  The runs
-are chaos on Raft alone, five times as dense as the scenario's, so that a thousand seeds fit into a test.
+Two processes that print the same lines had the same runs, whatever their hash seeds and Python versions. The runs are
+chaos on Raft alone, five times as dense as in the scenario, so that a thousand seeds fit into a test.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Small histories written by hand, for tests of the judges."""
+"""Small hand-built histories for tests of the checkers."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ from sim.histories.records import (
 )
 
 Records: TypeAlias = Iterable[Record | Iterable[Record]]
-"""A history as tests write it down: records, and what several of them make up."""
+"""A history as tests write it: records, and groups of records."""
 
 SECOND = 1_000_000_000
 CONSUMER = "S/worker"
@@ -47,7 +47,7 @@ def acked(
 
 
 def unknown(operation: int, start: int, *, message_id: str = "", outcome: Outcome = Outcome.UNKNOWN) -> list[Record]:
-    """One publish of which its client learnt nothing, or that it was refused."""
+    """One publish whose client got no response, or got a refusal."""
     value = message_id or f"v{operation}"
     return [Invoked(start, "p1", operation, "S", value, message_id), Completed(start + 5, "p1", operation, outcome)]
 
@@ -59,7 +59,7 @@ def holds(server: str, *messages: tuple[int, str], digest: str | None = None) ->
 
 
 def led(at: int, server: str, term: int, *, mark: Mark = Mark.LED, group: str = "g") -> Marked:
-    """``server`` came to lead a group."""
+    """``server`` became the leader of a group."""
     return Marked(at, mark, server, group, term)
 
 
@@ -142,5 +142,5 @@ def got(seq: int, at: int, *, delivery: int = 1, number: int = 0, pull: int = 0,
 
 
 def log(server: str, index: int, digest: int) -> Logged:
-    """What a server knows to be committed in the group ``g``."""
+    """The entries that a server knows to be committed in the group ``g``."""
     return Logged(1, server, "g", index, 1, digest, committed=True)

@@ -89,7 +89,7 @@ def test_every_number_in_a_plan_has_a_range() -> None:
                 assert None not in (field.type.ge, field.type.le), f"{kind.__name__}.{field.name}"
 
 
-def test_plain_yaml_means_what_it_says() -> None:
+def test_yaml_scalars_are_not_coerced_unexpectedly() -> None:
     """Leading zeros are decimal, ``off`` is a key, ``NO`` is a name, and ``yes`` and merges still work."""
     plan = parse_plan(
         BRIEF + "faults:\n"
@@ -155,7 +155,9 @@ def test_a_history_that_is_cut_off_is_refused(tmp_path: Path, capsys: pytest.Cap
     assert main(["sim", "judge", str(path)]) == 5
 
 
-def test_text_from_a_history_stays_text(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_control_characters_and_markup_in_a_history_are_escaped(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     """Escape codes, line feeds, markup and dollar signs are shown literally in every kind of output."""
     text = EXAMPLE.replace("my cluster", "$KV.a_b_c and $JS</title>\\u001b").replace("n2", "$a_b_c$\\u0007")
     path = saved(tmp_path, text.replace('"a"', '"\\u001b[2J[/x]\\nverdict: ok"'))

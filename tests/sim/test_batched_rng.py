@@ -1,4 +1,4 @@
-"""Dice draw what a generator draws, only sooner."""
+"""``BatchedRng`` draws the same numbers as its generator, but computes them ahead in batches."""
 
 from __future__ import annotations
 
@@ -9,12 +9,12 @@ from refjs.types.rng import Rng
 from sim.world.batched_rng import BatchedRng
 
 _MANY = 2_100
-"""More than two rolls."""
+"""More than two batches."""
 
 
 @given(seed=st.integers(0, 2**64 - 1), bounds=st.lists(st.integers(1, 2**64), min_size=1, max_size=5))
-def test_dice_draw_the_numbers_of_their_generator(seed: int, bounds: list[int]) -> None:
-    """Roll after roll, whatever the seed and the bounds."""
+def test_batched_rng_draws_the_same_numbers_as_its_generator(seed: int, bounds: list[int]) -> None:
+    """The numbers are equal across batches, for any seed and bounds."""
     rng, dice = Rng(seed), BatchedRng(Rng(seed))
 
     wanted = [bounds[number % len(bounds)] for number in range(_MANY)]

@@ -1,4 +1,4 @@
-"""Campaigns: results that outlive interrupts, are gone on with, stand in lines or Parquet, or come from a cluster."""
+"""Campaign results survive interrupts, can be resumed, are stored as JSON lines or Parquet, and can come from Dask."""
 
 from __future__ import annotations
 
@@ -30,8 +30,8 @@ from sim.world.releases import Release
 from tests.sim.histories import acked, history, led, unknown
 
 
-def test_a_campaign_is_gone_on_with(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """More seeds with the same file run only what is missing."""
+def test_campaign_resumes_and_runs_only_missing_seeds(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """A second campaign with more seeds and the same file runs only the missing seeds."""
     out = tmp_path / "runs.jsonl"
     assert main(["sim", "campaign", "raft_group", "--seeds", "2", "--jobs", "1", "--out", str(out)]) == 0
     assert main(["sim", "campaign", "raft_group", "--seeds", "3", "--jobs", "1", "--out", str(out), "--json"]) == 0
@@ -42,8 +42,8 @@ def test_a_campaign_is_gone_on_with(tmp_path: Path, capsys: pytest.CaptureFixtur
     assert len(out.read_text().splitlines()) == 3
 
 
-def test_a_campaign_ends_with_the_first_failure(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Without a number of seeds it goes on until a run fails; asked again it has nothing left to do."""
+def test_until_failure_stops_at_the_first_failing_run(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """With ``--until-failure``, a campaign continues until a run fails. Repeating it runs nothing new."""
     words = ["sim", "campaign", "power_failure", "--profile", "nats-2.15", "--until-failure", "--jobs", "1", "--json"]
     assert [main([*words, "--out", str(tmp_path / "runs.jsonl")]) for _ in range(2)] == [3, 3]
 
@@ -51,8 +51,10 @@ def test_a_campaign_ends_with_the_first_failure(tmp_path: Path, capsys: pytest.C
     assert (first, json.loads(first)["kind"]) == (again, "safety")
 
 
-def test_rows_are_printed_as_runs_end(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
-    """A row is there when its run and those before it are over, and not only at the end."""
+def test_rows_are_printed_in_seed_order_as_runs_finish(
+    monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """A row is printed as soon as its run and all earlier ones have finished."""
     printed: list[int] = []
 
     def slow(name: str, seeds: list[int], **_: object) -> Generator[Row, None, None]:
@@ -66,8 +68,8 @@ def test_rows_are_printed_as_runs_end(monkeypatch: pytest.MonkeyPatch, capsys: p
     assert printed == [0, 2, 1]
 
 
-def test_the_longest_waits_are_those_of_the_history() -> None:
-    """A client waits until it is answered or gives up, and a group until it has another leader that is up."""
+def test_longest_client_wait_and_leaderless_time_come_from_the_history() -> None:
+    """A client waits until it gets a response or gives up. A group waits until it has a running leader again."""
     run = history(
         led(5, "n1", 1),
         Marked(10, Mark.KILLED, "n1"),
@@ -84,8 +86,8 @@ def test_the_longest_waits_are_those_of_the_history() -> None:
 
 
 @pytest.mark.long
-def test_a_file_holds_campaigns_under_several_releases(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Rows tell the release whose rules held, and only those of the same release are not run again."""
+def test_results_of_different_profiles_share_one_file(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """Each row names its release profile, and a run is skipped only if it has a row with the same profile."""
     out = tmp_path / "runs.jsonl"
     usual = ["sim", "campaign", "power_failure", "--first", "4", "--seeds", "1", "--jobs", "1", "--out", str(out)]
     other = [*usual, "--profile", "nats-2.15"]
@@ -100,12 +102,12 @@ def test_a_file_holds_campaigns_under_several_releases(tmp_path: Path, capsys: p
 
 
 def _take_interrupts() -> None:
-    """Let Ctrl-C through, which whatever a shell starts in the background ignores."""
+    """Restore the default handling of Ctrl-C, which a shell's background jobs ignore."""
     signal.signal(signal.SIGINT, signal.SIG_DFL)
 
 
 def end(out: Path, words: list[str], *signals: signal.Signals) -> tuple[int, str]:
-    """Run a campaign on ``raft_group`` that has a row in ``out`` when it gets the signals; return how it ended."""
+    """Run a campaign, signal it once ``out`` has a row, and return its exit code and stderr."""
     command = [sys.executable, "-m", "refjs", "sim", "campaign", "raft_group", *words, "--out", str(out)]
     with subprocess.Popen(
         command,
@@ -116,18 +118,18 @@ def end(out: Path, words: list[str], *signals: signal.Signals) -> tuple[int, str
     ) as run:
         try:
             while run.poll() is None and not (out.exists() and out.stat().st_size):
-                sleep(0.05)  # until there is a row
+                sleep(0.05)  # Wait for the first row.
             for number in signals:
                 run.send_signal(number)
                 sleep(0.1)
-            _, reported = run.communicate(timeout=120)  # which all its processes hold open
+            _, reported = run.communicate(timeout=120)  # This waits for all workers, which hold stderr open.
         finally:
             run.kill()
     return run.returncode, reported
 
 
-def test_an_interrupt_keeps_what_is_done_and_says_how_to_go_on(tmp_path: Path) -> None:
-    """After Ctrl-C every finished run is in the file, and the command that does the rest is printed."""
+def test_interrupt_keeps_finished_runs_and_prints_resume_command(tmp_path: Path) -> None:
+    """After Ctrl-C, every finished run is in the file, and the command that resumes the campaign is printed."""
     out = tmp_path / "runs.jsonl"
     words = ["--seeds", "100000", "--jobs", "1", "--profile", "nats-2.15"]
     code, reported = end(out, words, signal.SIGINT)
@@ -142,8 +144,8 @@ def test_an_interrupt_keeps_what_is_done_and_says_how_to_go_on(tmp_path: Path) -
     assert "--profile nats-2.15" in reported
 
 
-def test_workers_leave_interrupts_to_whoever_started_them(capfd: pytest.CaptureFixture[str]) -> None:
-    """However early and often Ctrl-C reaches the other processes, they do their work, and say nothing."""
+def test_workers_ignore_sigint(capfd: pytest.CaptureFixture[str]) -> None:
+    """However early and often Ctrl-C reaches the workers, they finish their runs and print nothing."""
     struck: set[int | None] = set()
     over = Event()
 
@@ -167,7 +169,7 @@ def test_workers_leave_interrupts_to_whoever_started_them(capfd: pytest.CaptureF
     assert capfd.readouterr().err == ""
 
 
-def test_no_interrupt_is_raised_while_a_lock_of_the_pool_may_be_held() -> None:
+def test_sigint_is_deferred_inside_concurrent_futures() -> None:
     """An interrupt inside ``concurrent.futures`` can leave a future locked, and then the pool never shuts down."""
     exposed: set[str] = set()
 
@@ -205,8 +207,8 @@ def test_only_the_first_signal_interrupts_a_command(number: signal.Signals) -> N
         signal.signal(signal.SIGINT, before)
 
 
-def test_who_closes_a_campaign_waits_for_nothing_new() -> None:
-    """The end of a campaign comes with that of the runs under way, however many were to follow."""
+def test_closing_a_campaign_starts_no_further_runs() -> None:
+    """Closing a campaign waits only for the runs in progress, however many were to follow."""
     before = os.times()
     runs = campaign("raft_group", range(1, 201), jobs=2)
     first = next(runs)
@@ -220,10 +222,10 @@ def test_who_closes_a_campaign_waits_for_nothing_new() -> None:
 
 @pytest.mark.parametrize("signals", [[signal.SIGTERM], [signal.SIGINT] * 3], ids=["terminated", "impatiently"])
 @pytest.mark.long
-def test_a_campaign_that_is_ended_keeps_what_is_done_and_leaves_nobody_behind(
+def test_terminated_campaign_saves_its_runs_and_stops_its_workers(
     tmp_path: Path, signals: list[signal.Signals]
 ) -> None:
-    """SIGTERM is taken for Ctrl-C, and more of them change nothing: all processes end, and every run is kept."""
+    """SIGTERM acts like Ctrl-C, and further signals change nothing. All processes end, and every run is saved."""
     out = tmp_path / "runs.jsonl"
     code, reported = end(out, ["--seeds", "1000", "--jobs", "2"], *signals)
 
@@ -233,7 +235,7 @@ def test_a_campaign_that_is_ended_keeps_what_is_done_and_leaves_nobody_behind(
 
 @pytest.mark.parametrize("name", ["runs.jsonl", "runs.parquet"])
 def test_two_campaigns_do_not_write_to_one_file(tmp_path: Path, name: str) -> None:
-    """The second is refused while the first one runs, and goes on with its rows afterwards."""
+    """The second campaign is refused while the first one runs, and appends its rows afterwards."""
     if name.endswith(".parquet"):
         pytest.importorskip("pyarrow")
     out = tmp_path / name
@@ -248,8 +250,8 @@ def test_two_campaigns_do_not_write_to_one_file(tmp_path: Path, name: str) -> No
     assert list(Results(out).done("raft_group", range(3))) == [1, 2]
 
 
-def test_a_row_that_was_cut_short_is_run_again(tmp_path: Path) -> None:
-    """A file whose last line the power failure cut is read up to there, and goes on behind it."""
+def test_truncated_last_row_is_dropped_and_the_file_is_appended_to(tmp_path: Path) -> None:
+    """If a power failure cut the last line, the file is read up to that line, and new rows follow."""
     out = tmp_path / "runs.jsonl"
     with Results(out) as results:
         results.add(play("raft_group", 1))
@@ -261,8 +263,8 @@ def test_a_row_that_was_cut_short_is_run_again(tmp_path: Path) -> None:
     assert list(Results(out).done("raft_group", range(3))) == [1, 2]
 
 
-def test_rows_of_other_code_do_not_count(tmp_path: Path) -> None:
-    """What another version found is run again."""
+def test_rows_from_another_code_version_are_not_reused(tmp_path: Path) -> None:
+    """Seeds that another version of the code ran are run again."""
     out = tmp_path / "runs.jsonl"
     with Results(out) as results:
         results.add(play("raft_group", 1))
@@ -271,8 +273,8 @@ def test_rows_of_other_code_do_not_count(tmp_path: Path) -> None:
     assert Results(out).done("raft_group", range(3)) == {}
 
 
-def test_results_stand_in_parquet(tmp_path: Path) -> None:
-    """A Parquet file holds each run once, in order, and is gone on with as any other."""
+def test_parquet_results_are_deduplicated_sorted_and_resumable(tmp_path: Path) -> None:
+    """A Parquet file holds each run once, in order, and can be resumed like any other file."""
     parquet = pytest.importorskip("pyarrow.parquet")
     out = tmp_path / "runs.parquet"
     for seed, profile in ((2, None), (1, None), (2, None), (1, Release.NATS_2_15)):
@@ -285,10 +287,10 @@ def test_results_stand_in_parquet(tmp_path: Path) -> None:
     assert [path.name for path in tmp_path.iterdir()] == ["runs.parquet"]
 
 
-def test_parquet_that_cannot_be_written_is_refused_before_the_first_run(
+def test_parquet_without_pyarrow_is_refused_before_the_first_run(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Without the packages for Parquet a campaign says so at once, and does not run what it could not keep."""
+    """Without the packages for Parquet, a campaign fails at once instead of running seeds that it cannot save."""
     monkeypatch.delitem(sys.modules, "sim.campaigns.parquet", raising=False)
     monkeypatch.setitem(sys.modules, "pyarrow", None)
     assert main(["sim", "campaign", "raft_group", "--seeds", "1", "--out", str(tmp_path / "runs.parquet")]) == 2
@@ -309,7 +311,7 @@ def test_parquet_that_cannot_be_written_is_refused_before_the_first_run(
     ],
 )
 def test_a_file_that_cannot_hold_results_is_refused(tmp_path: Path, name: str, text: str, says: str) -> None:
-    """What is something else is neither read nor overwritten."""
+    """A file with other contents is neither read nor overwritten."""
     (tmp_path / name).write_text(text)
 
     with pytest.raises(BadResultsError, match=says):
@@ -317,8 +319,8 @@ def test_a_file_that_cannot_hold_results_is_refused(tmp_path: Path, name: str, t
     assert (tmp_path / name).read_text() == text
 
 
-def test_a_damaged_parquet_file_gets_one_sentence(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Where the disk has lost a page, the file is named with what is wrong, and left as it is."""
+def test_damaged_parquet_file_gets_a_clear_error(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """If the disk has lost a page, the error names the file and the problem."""
     pytest.importorskip("pyarrow")
     out = tmp_path / "runs.parquet"
     with Results(out) as results:
@@ -331,8 +333,8 @@ def test_a_damaged_parquet_file_gets_one_sentence(tmp_path: Path, capsys: pytest
 
 
 @pytest.mark.slow
-def test_a_cluster_runs_a_campaign(capsys: pytest.CaptureFixture[str]) -> None:
-    """A Dask cluster gives the rows that this machine gives."""
+def test_dask_cluster_gives_the_same_results_as_a_local_run(capsys: pytest.CaptureFixture[str]) -> None:
+    """A Dask cluster gives the same rows as a local run."""
     distributed = pytest.importorskip("distributed")
     with distributed.LocalCluster(n_workers=1, threads_per_worker=1, dashboard_address=None) as cluster:
         address = cluster.scheduler_address
@@ -343,8 +345,8 @@ def test_a_cluster_runs_a_campaign(capsys: pytest.CaptureFixture[str]) -> None:
 
 
 @pytest.mark.slow
-def test_a_cluster_that_goes_away_gets_one_sentence() -> None:
-    """What a scheduler leaves undone is told, not waited for."""
+def test_losing_the_dask_scheduler_raises_a_clear_error() -> None:
+    """If the scheduler disappears, the campaign reports it instead of waiting for the remaining runs."""
     distributed = pytest.importorskip("distributed")
     with distributed.LocalCluster(n_workers=1, threads_per_worker=1, dashboard_address=None) as cluster:
         runs = campaign("raft_group", range(1, 500), scheduler=cluster.scheduler_address)
@@ -356,8 +358,8 @@ def test_a_cluster_that_goes_away_gets_one_sentence() -> None:
 
 @pytest.mark.slow
 @pytest.mark.filterwarnings("ignore")  # Dask leaves sockets of killed workers open
-def test_a_run_that_ends_its_worker_gets_one_sentence() -> None:
-    """Where memory is short a run may end each worker that plays it; that is told, and no traceback shown."""
+def test_run_that_kills_its_dask_worker_raises_a_clear_error() -> None:
+    """If memory is short, a run may kill every worker that tries it. That is reported without a traceback."""
     distributed = pytest.importorskip("distributed")
     from sim.campaigns.dask_cluster import on_cluster  # noqa: PLC0415 - which needs the package
 
@@ -368,8 +370,8 @@ def test_a_run_that_ends_its_worker_gets_one_sentence() -> None:
 
 
 @pytest.mark.parametrize("address", ["nonsense", "127.0.0.1:8786", "http://127.0.0.1:8786"])
-def test_what_is_no_address_of_a_scheduler_is_refused(capfd: pytest.CaptureFixture[str], address: str) -> None:
-    """An address without a protocol that Dask speaks gets one sentence, and nothing is tried."""
+def test_malformed_scheduler_address_is_refused(capfd: pytest.CaptureFixture[str], address: str) -> None:
+    """An address without a protocol that Dask supports gets a one-line error, and no connection is attempted."""
     pytest.importorskip("distributed")
 
     assert main(["sim", "campaign", "raft_group", "--seeds", "2", "--scheduler", address]) == 2
@@ -378,8 +380,8 @@ def test_what_is_no_address_of_a_scheduler_is_refused(capfd: pytest.CaptureFixtu
 
 
 @pytest.mark.long
-def test_a_cluster_that_is_not_there_gets_one_sentence(capsys: pytest.CaptureFixture[str]) -> None:
-    """An address at which no scheduler listens is told, in one line."""
+def test_unreachable_dask_scheduler_gets_a_clear_error(capsys: pytest.CaptureFixture[str]) -> None:
+    """An address at which no scheduler listens gets a one-line error."""
     pytest.importorskip("distributed")
 
     assert main(["sim", "campaign", "raft_group", "--seeds", "2", "--scheduler", "tcp://127.0.0.1:9"]) == 2

@@ -1,4 +1,4 @@
-"""Whole simulated clusters: every kind of trouble, judged by every property."""
+"""Complete simulated clusters under every kind of fault, checked against every property."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ WHOLE = [name for name, scenario in SCENARIOS.items() if scenario.deploy is JetS
 
 @cache
 def whole_run(name: str) -> Run:
-    """One run of a scenario, judged."""
+    """Return one checked run of a scenario."""
     return run(SCENARIOS[name], 2)
 
 
@@ -30,23 +30,23 @@ def whole_run(name: str) -> Run:
 )  # fmt: skip
 @pytest.mark.parametrize("name", WHOLE)
 @pytest.mark.long
-def test_a_cluster_comes_through(name: str) -> None:
-    """Whatever the trouble, nothing acknowledged is lost or doubled, and after the heal everything comes true."""
+def test_cluster_satisfies_every_property_in_each_scenario(name: str) -> None:
+    """Under any faults, no acknowledged message is lost or duplicated, and the cluster recovers after the heal."""
     outcome = whole_run(name)
 
     assert failed(outcome) == []
 
 
-def test_every_judge_has_something_to_look_at() -> None:
-    """Together the scenarios put every property to the test."""
+def test_scenarios_together_exercise_every_property() -> None:
+    """Every property has evidence to check in at least one scenario."""
     names = [*WHOLE, "vectors"]
     checked = {v.property_id for name in names for v in whole_run(name).result.verdicts if v.examined}
 
     assert set(PROPERTY_IDS) - checked == set()
 
 
-def test_the_trouble_happens() -> None:
-    """The runs see kills, new leaders, redeliveries, retries, duplicates, confirmed acknowledgements."""
+def test_scenarios_produce_faults_redeliveries_and_retries() -> None:
+    """The runs include kills, new leaders, redeliveries, retries, duplicates and confirmed acks."""
     records = [record for name in WHOLE for record in whole_run(name).history.records]
     marks = {record.mark for record in records if isinstance(record, Marked)}
     completed = [record for record in records if isinstance(record, Completed)]
@@ -59,8 +59,8 @@ def test_the_trouble_happens() -> None:
 
 
 @pytest.mark.long
-def test_acknowledging_before_the_disk_has_it_is_found() -> None:
-    """Servers that acknowledge what is not yet durable lose it when the power fails, and the judges say so."""
+def test_ack_before_sync_is_detected_as_data_loss() -> None:
+    """Servers that acknowledge data before it is durable lose it in a power failure, and P3 reports that."""
     hasty = partial(JetStreamCluster, rules=RaftRules(ack_before_sync=True))
     scenario = replace(SCENARIOS["power_failure"], deploy=hasty)
     violated = {v.property_id for seed in (1, 2, 3) for v in run(scenario, seed).result.verdicts if not v.ok}
@@ -69,7 +69,7 @@ def test_acknowledging_before_the_disk_has_it_is_found() -> None:
 
 
 def test_a_cluster_is_deterministic() -> None:
-    """Two processes with different orders of hashes record byte-identical histories of a whole cluster."""
+    """Two processes with different hash seeds record byte-identical histories of a complete cluster."""
     first, second = fingerprints("power_failure", 3)
 
     assert first == second

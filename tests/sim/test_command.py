@@ -28,7 +28,7 @@ def quick(tmp_path: Path) -> Path:
 
 
 def refusal(capsys: pytest.CaptureFixture[str], *words: str) -> str:
-    """The one sentence with which a command line is refused."""
+    """Return the one-line error with which a command line is refused."""
     assert main(["sim", *words]) == 2
     reported = capsys.readouterr().err
     assert reported.startswith("refjs sim: ")
@@ -44,8 +44,8 @@ def test_the_list_names_every_scenario(capsys: pytest.CaptureFixture[str]) -> No
     assert [json.loads(line)["scenario"] for line in capsys.readouterr().out.splitlines()] == list(SCENARIOS)
 
 
-def test_the_list_loads_no_more_than_it_needs() -> None:
-    """The list is there in half a second: what only runs and pictures need takes longer to load than all the rest."""
+def test_list_command_imports_no_heavy_modules() -> None:
+    """``list`` finishes in half a second, because it skips the slow imports that only runs and pictures need."""
     program = (
         "import sys; from refjs.cli.main import main; main(['sim', 'list']); "
         "print({'matplotlib', 'networkx', 'numpy', 'sim.commands.plan_commands'} & {*sys.modules})"
@@ -55,10 +55,10 @@ def test_the_list_loads_no_more_than_it_needs() -> None:
     assert done.stdout.splitlines()[-1] == "set()"
 
 
-def test_a_run_keeps_its_history_its_plan_and_its_picture(
+def test_run_saves_its_history_plan_and_picture(
     tmp_path: Path, quick: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """A run writes what it is asked to, and the history is judged again with the same verdicts."""
+    """A run writes the requested files, and checking the saved history gives the same verdicts."""
     history, picture, plan = tmp_path / "run.jsonl", tmp_path / "run.svg", tmp_path / "again.yaml"
     options = ["--plan", str(quick), "--history", str(history), "--picture", str(picture), "--save-plan", str(plan)]
 
@@ -88,8 +88,8 @@ def test_the_verdict_comes_first_and_the_table_needs_verbose(quick: Path, capsys
     assert "n2 is killed" in full
 
 
-def test_a_bad_history_is_told_by_the_exit_code(tmp_path: Path, quick: Path) -> None:
-    """A history from which a stored message was taken out is judged unsafe."""
+def test_history_with_a_safety_violation_exits_three(tmp_path: Path, quick: Path) -> None:
+    """A history from which a stored message was removed fails as a safety violation."""
     path = tmp_path / "run.jsonl"
     main(["sim", "run", "raft_group", "--plan", str(quick), "--history", str(path)])
     lines = path.read_text().splitlines()
@@ -126,26 +126,28 @@ def test_a_campaign_reports_each_seed(capsys: pytest.CaptureFixture[str]) -> Non
         ),
     ],
 )
-def test_bad_input_gets_one_sentence(capsys: pytest.CaptureFixture[str], words: list[str], says: str) -> None:
-    """What there is not is refused in one sentence, with exit code 2."""
+def test_bad_input_exits_two_with_a_one_line_error(
+    capsys: pytest.CaptureFixture[str], words: list[str], says: str
+) -> None:
+    """Unknown scenarios, missing files and bad output names get a one-line error and exit code 2."""
     assert says in refusal(capsys, *words)
 
 
 @pytest.mark.skipif(not Path("/dev/full").exists(), reason="only Linux has a disk that is always full")
-def test_a_full_disk_gets_one_sentence(quick: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """An error that names no file is told without one."""
+def test_full_disk_gets_a_one_line_error(quick: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """An OS error without a file name is reported without one."""
     words = ["run", "raft_group", "--plan", str(quick), "--history", "/dev/full"]
 
     assert refusal(capsys, *words) == "refjs sim: No space left on device\n"
 
 
-def test_a_plan_is_not_judged_as_a_history(quick: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Whoever confuses the two files is told which one this is."""
+def test_plan_passed_as_a_history_is_refused(quick: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """The error says that the file is a plan and not a history."""
     assert f"{quick} is a plan, not a history; use `refjs sim replay`" in refusal(capsys, "judge", str(quick))
 
 
 def test_a_bad_number_of_seeds_is_refused(capsys: pytest.CaptureFixture[str]) -> None:
-    """A campaign of no runs, or of a word, is a wrong usage."""
+    """A seed count of zero and a seed that is not a number are usage errors."""
     assert main(["sim", "campaign", "raft_group", "--seeds", "0"]) == 2
     assert main(["sim", "run", "raft_group", "--seed", "many"]) == 2
     assert "expected a whole number from 1 to 10,000,000, not '0'" in capsys.readouterr().err

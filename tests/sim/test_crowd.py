@@ -1,4 +1,4 @@
-"""The simulated crowd by which ``benchmarks.crowd`` and ``benchmarks.failover`` tell what clusters cost."""
+"""The large simulated cluster with which ``benchmarks.crowd`` and ``benchmarks.failover`` measure costs."""
 
 from __future__ import annotations
 
@@ -6,8 +6,8 @@ from benchmarks.crowd import Row, page
 from sim.cluster.many_servers import LargeCluster, StepCost
 
 
-def test_a_crowd_stores_and_fails_over() -> None:
-    """Every publish is answered; where the others notice the end of a leader, another leads within moments."""
+def test_benchmark_cluster_acks_publishes_and_fails_over_quickly() -> None:
+    """Every publish is acknowledged. If the others notice a leader's death, a new one is elected within 0.1 s."""
     crowd = LargeCluster(3)
     crowd.create_stream(0)
     crowd.publish(1)
@@ -21,8 +21,8 @@ def test_a_crowd_stores_and_fails_over() -> None:
     assert crowd.until(set(leaders)) < 0.1
 
 
-def test_the_page_has_a_line_for_each_size() -> None:
-    """What a publish costs is the difference between load and rest, by the message."""
+def test_benchmark_table_shows_load_and_per_message_costs() -> None:
+    """The cost of a publish is the difference between the loaded and the idle cluster, per message."""
     idle, load = StepCost(0.5, 10, 100, 10), StepCost(1.5, 2010, 700, 60)
     text = page([Row(100, 1000, 800, 0.25, idle, load, 0.009)])
     assert "| 100 | 1,000 | load | 1.500 | 2,010 | 700 | 60 |" in text

@@ -1,4 +1,4 @@
-"""A user's file has a scenario with properties of its own, and every command takes it."""
+"""A user's file can define a scenario with its own properties, and every command accepts it."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ GUIDE = (ROOT / "docs" / "simulator-scenarios.md").read_text()
 
 @pytest.fixture
 def mine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """The file that the guide shows, in the folder where commands are typed."""
+    """The example file from the guide, saved in the current directory."""
     monkeypatch.chdir(tmp_path)
     found = re.search(r"```python\n(.*?)```", GUIDE.partition("## Define a scenario")[2], re.DOTALL)
     assert found is not None
@@ -31,8 +31,8 @@ def mine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return file
 
 
-def test_the_guides_scenario_is_judged_by_its_own_property(mine: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """What the guide shows runs, breaks its own property alone, and comes to the same when it is repeated."""
+def test_guide_example_violates_only_its_custom_property(mine: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """The guide's example runs, violates only its own property, and replays identically."""
     assert main(["sim", "run", "mine.py:crash", "--json", "--save-plan", "plan.yaml", "--history", "run.jsonl"]) == 3
     reported = json.loads(capsys.readouterr().out)
     broken = {verdict["id"]: verdict["findings"] for verdict in reported["properties"] if verdict["verdict"] != "ok"}
@@ -45,8 +45,8 @@ def test_the_guides_scenario_is_judged_by_its_own_property(mine: Path, capsys: p
     assert mine.exists()
 
 
-def test_a_property_may_yield_what_breaks_it(mine: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Findings come one by one, or as a list."""
+def test_custom_checker_may_yield_its_violations(mine: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """A checker may yield its findings instead of returning a list."""
     mine.write_text(ODD.replace("return evidence.nothing", "yield 'it is odd'"))
 
     assert main(["sim", "run", "mine.py:it"]) == 3
@@ -54,8 +54,8 @@ def test_a_property_may_yield_what_breaks_it(mine: Path, capsys: pytest.CaptureF
 
 
 @pytest.mark.long
-def test_a_campaign_takes_it_to_its_processes(mine: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Rows of a file that has changed since are run anew."""
+def test_campaign_workers_load_custom_scenario(mine: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """The workers load the user's file, and its seeds are run again after the file has changed."""
     words = ["sim", "campaign", "mine.py:crash", "--seeds", "2", "--jobs", "2", "--out", "rows.jsonl", "--json"]
     assert main(words) == 3
     rows = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
@@ -91,10 +91,10 @@ def test_a_campaign_takes_it_to_its_processes(mine: Path, capsys: pytest.Capture
         ),
     ],
 )
-def test_a_bad_file_gets_one_sentence(
+def test_bad_scenario_file_gets_a_one_line_error(
     mine: Path, capsys: pytest.CaptureFixture[str], name: str, text: str | None, says: str
 ) -> None:
-    """What a user's file lacks, or raises, is said in a sentence with its line."""
+    """If a user's file lacks something or raises an exception, a one-line error says so and gives the line."""
     if text is not None:
         mine.write_text(text)
     assert main(["sim", "run", name]) == 2

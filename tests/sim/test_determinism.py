@@ -1,4 +1,4 @@
-"""The same plan has the same event hash: under any order of hashes, and on another minor release of Python."""
+"""A plan has the same event hash under any hash seed, and on another minor release of Python."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ NEEDED = "import msgspec, networkx, numpy, simpy, yaml, sys; print(*sys.version_
 
 
 def start(python: str, hash_seed: int, count: int) -> subprocess.Popen[str]:
-    """Begin to run ``count`` seeds in a process of its own."""
+    """Start a separate process that runs ``count`` seeds."""
     words = [python, "-m", "tests.sim.determinism", "0", str(count)]
     environment = {**os.environ, "PYTHONHASHSEED": str(hash_seed), "PYTHONPATH": str(ROOT)}
     return subprocess.Popen(words, cwd=ROOT, env=environment, stdout=subprocess.PIPE, text=True)
@@ -35,7 +35,7 @@ def hashes(running: subprocess.Popen[str]) -> list[str]:
 
 
 def other_python() -> str:
-    """An interpreter of another minor release that has what the simulator needs, or the test is skipped."""
+    """Return an interpreter of another minor release with the simulator's dependencies, or skip the test."""
     for name in (os.environ.get("REFJS_OTHER_PYTHON", ""), *OTHERS):
         path = which(name) if name else None
         if path is None:
@@ -47,10 +47,10 @@ def other_python() -> str:
 
 
 @pytest.mark.slow
-def test_a_thousand_plans_have_the_same_events_under_two_hash_seeds() -> None:
-    """Two processes with different orders of hashes agree on the event hash of each of a thousand runs.
+def test_runs_are_identical_under_two_hash_seeds() -> None:
+    """Two processes with different hash seeds agree on the event hash of each of a thousand runs.
 
-    The second has another Python, too, where ``REFJS_OTHER_PYTHON`` names one.
+    The second process also uses another Python, if ``REFJS_OTHER_PYTHON`` names one.
     """
     second = os.environ.get("REFJS_OTHER_PYTHON") or sys.executable
     one, other = map(hashes, [start(sys.executable, 1, SEEDS), start(second, 2, SEEDS)])
@@ -59,16 +59,16 @@ def test_a_thousand_plans_have_the_same_events_under_two_hash_seeds() -> None:
     assert [line for line, same in zip(one, other, strict=True) if line != same] == []
 
 
-def test_another_python_has_the_same_events() -> None:
-    """Another minor release of Python comes to the same event hashes."""
+def test_runs_are_identical_on_another_python_version() -> None:
+    """Another minor release of Python gives the same event hashes."""
     one, other = map(hashes, [start(python, 1, 50) for python in (sys.executable, other_python())])
 
     assert len(one) == 50
     assert one == other
 
 
-def test_the_runs_that_are_compared_are_eventful() -> None:
-    """The short runs see leaders, crashes and cuts: equal hashes of nothing would prove nothing."""
+def test_compared_runs_include_elections_kills_and_partitions() -> None:
+    """The short runs have leaders, crashes and partitions. Equal hashes of empty runs would prove nothing."""
     marks = {mark.mark for seed in range(10) for mark in short_run(seed).history.of(Marked)}
 
     assert marks >= {Mark.LED, Mark.DEPOSED, Mark.KILLED, Mark.CUT, Mark.STARTED}

@@ -1,4 +1,4 @@
-"""Explorations: whole runs are drawn and changed, and what reached something new is kept."""
+"""An exploration generates and mutates plans, and keeps those that reach new behaviour."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ from sim.world.setup import Setup
 SEED_CORPUS: Final = [plan for plan in read_seed_corpus() if plan.scenario in runnable()]
 PIECE: Final = 20
 FIRST: Final = 4 * PIECE
-"""So many plans of the tour are no slow tests."""
+"""This many plans of the seed corpus run without the ``slow`` mark."""
 
 
 def drawn(seed: int) -> Plan:
@@ -39,8 +39,8 @@ def drawn(seed: int) -> Plan:
 
 
 @pytest.mark.long
-def test_drawn_plans_are_plans_that_the_promise_covers() -> None:
-    """Each can be written down and read again, and asks for nothing that no cluster could give."""
+def test_generated_plans_are_valid_and_survivable() -> None:
+    """Each plan survives saving and loading, and has only faults that a cluster is guaranteed to survive."""
     for seed in range(200):
         plan = drawn(seed)
 
@@ -49,8 +49,8 @@ def test_drawn_plans_are_plans_that_the_promise_covers() -> None:
         assert parse_plan(plan.dump()) == plan
 
 
-def test_changed_plans_are_such_plans_too() -> None:
-    """Whatever is changed, and however often, the plan can be run."""
+def test_mutated_plans_are_valid_and_survivable() -> None:
+    """A plan can still be run after any number of mutations."""
     rng, plan = Rng(1), drawn(1)
     for _ in range(300):
         plan = changed(rng, plan, drawn(rng.below(50)))
@@ -61,8 +61,8 @@ def test_changed_plans_are_such_plans_too() -> None:
         assert len(set(names)) == len(names), "two clients of one name get each other's answers"
 
 
-def test_a_changed_plan_asks_for_nothing_that_must_be_refused() -> None:
-    """A judge would hold that against the cluster: atomic batches that are not allowed, a deleted stream's backup."""
+def test_mutated_plan_makes_no_request_that_must_be_refused() -> None:
+    """A checker would blame the cluster for refusing a disallowed atomic batch or a deleted stream's backup."""
     stream = AddStream(0, "S1", config={"allow_atomic": True})
     asked = Burst(0, "b1", 5, atomic=True, stream="S1"), Backup(15_000, "x1", "S1")
     plan = Plan(10_000, 40_000, clients=(stream, *asked), setup=Setup())
@@ -74,8 +74,8 @@ def test_a_changed_plan_asks_for_nothing_that_must_be_refused() -> None:
         assert not {Backup, Delete} <= {type(each) for each in actions}
 
 
-def test_the_round_has_every_script_and_every_conversation_once() -> None:
-    """And time for all of them; an exploration that is new plays it beside what it draws."""
+def test_initial_round_has_every_script_and_vector_once() -> None:
+    """The round's plans have time for all their scripts. A new exploration runs them alongside generated plans."""
     every = the_round(Rng(1), list(SHARES))
     playing = [(plan, action) for plan in every for action in plan.clients or () if isinstance(action, Play)]
 
@@ -91,8 +91,8 @@ def test_the_round_has_every_script_and_every_conversation_once() -> None:
     assert len(getattr(first.clients[0], "scripts", ())) > 1
 
 
-def test_the_drawing_varies_everything() -> None:
-    """Clusters, retention, snapshots and power that fails within a write all come up in a few hundred plans."""
+def test_generator_varies_cluster_sizes_and_faults() -> None:
+    """A few hundred plans include every cluster size, every kind of power failure within a write, and many faults."""
     plans = [generate(Rng(seed)) for seed in range(300)]
     cuts = [fault for plan in plans for fault in plan.faults if isinstance(fault, PowerFailure) and fault.writes]
 
@@ -132,8 +132,8 @@ def test_generated_workloads_have_large_batches_and_inactive_thresholds() -> Non
         assert is_covered(plan)
 
 
-def test_a_run_is_the_same_whether_its_reach_is_watched_or_not() -> None:
-    """What is seen beside a run changes nothing in it."""
+def test_measuring_coverage_does_not_change_the_run() -> None:
+    """A run has the same history whether or not its coverage is measured."""
     plan = drawn(6)
 
     found = play(plan)
@@ -143,8 +143,8 @@ def test_a_run_is_the_same_whether_its_reach_is_watched_or_not() -> None:
     assert any("Publish > " in what for what in found.coverage)
 
 
-def test_a_folder_holds_what_was_new_and_takes_one_exploration_at_a_time(tmp_path: Path) -> None:
-    """A plan that reaches nothing new is not kept, and a line that was cut short is forgotten."""
+def test_corpus_keeps_only_new_coverage_and_locks_its_directory(tmp_path: Path) -> None:
+    """A plan that reaches nothing new is not kept, a second exploration is refused, and a truncated line is ignored."""
     corpus = Corpus(tmp_path)
     assert [corpus.add(drawn(seed), reached, 0.1) for seed, reached in enumerate(("ab", "b", "bc"))] == [2, 0, 1]
     with pytest.raises(BadCorpusError, match="another exploration"):
@@ -161,8 +161,8 @@ def test_a_folder_holds_what_was_new_and_takes_one_exploration_at_a_time(tmp_pat
 
 
 @pytest.mark.long
-def test_the_command_explores_and_goes_on(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """It ends when its budget is spent, and a second one knows the plans of the first."""
+def test_explore_command_resumes_from_its_directory(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """An exploration ends when its budget is spent, and a second one resumes with the plans of the first."""
     budget = "--runs", "3", "--jobs", "1", "--seed", "1"
     words = ["sim", "explore", "--scenario", "raft_fuzz", *budget, "--out", str(tmp_path / "found")]
 
@@ -175,14 +175,14 @@ def test_the_command_explores_and_goes_on(tmp_path: Path, capsys: pytest.Capture
 
 
 def test_a_scenario_that_cannot_be_explored_is_refused(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """One sentence names those that can."""
+    """The error names the scenarios that can be explored."""
     assert main(["sim", "explore", "--scenario", "chaos", "--out", str(tmp_path)]) == 2
     assert "'chaos' cannot be explored with this core; these can: fuzz," in capsys.readouterr().err
 
 
 @pytest.mark.long
-def test_a_new_exploration_begins_with_the_tour_and_goes_on_with_plans_of_every_scenario() -> None:
-    """All of them can be run; one that goes on does not take the tour again."""
+def test_new_exploration_starts_with_the_seed_corpus() -> None:
+    """Valid plans of every scenario follow the seed corpus. A resumed exploration does not repeat the seed corpus."""
     corpus, first = Corpus(), read_seed_corpus()[:30]
     corpus.add(drawn(1), ["something"], 0.1)
 
@@ -197,8 +197,8 @@ def test_a_new_exploration_begins_with_the_tour_and_goes_on_with_plans_of_every_
         check(plan)
 
 
-def test_the_tour_has_what_brings_most_first_and_nothing_that_brings_nothing() -> None:
-    """Two plans come by each place, where there are two; a slow one has to bring more."""
+def test_minimized_corpus_is_ordered_by_yield_and_drops_redundancy() -> None:
+    """Each location is covered by two plans if possible. A slow plan must cover more to be ranked as high."""
     runs = [("ab", 1.0), ("abc", 0.1), ("a", 0.1), ("ab", 0.1), ("d", 9.0)]
 
     chosen = minimize([Entry(drawn(seed), tuple(positions), seconds) for seed, (positions, seconds) in enumerate(runs)])
@@ -206,8 +206,8 @@ def test_the_tour_has_what_brings_most_first_and_nothing_that_brings_nothing() -
     assert [plan.seed for plan in chosen] == [1, 3, 4]
 
 
-def test_plans_come_back_from_a_tour_as_they_were(tmp_path: Path) -> None:
-    """Though what has its default is not written."""
+def test_seed_corpus_round_trips(tmp_path: Path) -> None:
+    """Plans are read back unchanged, although default values are not written."""
     written = [drawn(seed) for seed in range(40)]
 
     write_seed_corpus(written, tmp_path / "tour.jsonl")
@@ -220,8 +220,8 @@ def test_plans_come_back_from_a_tour_as_they_were(tmp_path: Path) -> None:
     [pytest.param(at, marks=[pytest.mark.slow] if at >= FIRST else []) for at in range(0, len(SEED_CORPUS), PIECE)],
 )
 @pytest.mark.long
-def test_the_tour_is_borne(begin: int) -> None:
-    """No judge objects to any of the plans that together come by most of the core."""
+def test_seed_corpus_plans_pass_every_checker(begin: int) -> None:
+    """The plans that together cover most of the core cause no violation."""
     for plan in SEED_CORPUS[begin : begin + PIECE]:
         found = play(plan)
 

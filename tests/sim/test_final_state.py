@@ -1,4 +1,4 @@
-"""What servers hold at the end of a run is what they can give."""
+"""The final state of a server includes only the messages that it can actually read."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from sim.world.world import World
 from tests.support.cluster_net import cluster
 
 
-def test_who_has_lost_a_message_lags() -> None:
-    """A replica whose disk has lost a message is as far as it is whole, until the others have healed it."""
+def test_replica_with_a_corrupt_message_is_recorded_as_lagging() -> None:
+    """A replica that has lost a message counts as caught up only to its intact prefix, until it is repaired."""
     net = cluster(compact_entries=10)
     client = net.connect("n1")
     client.api("STREAM.CREATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3})

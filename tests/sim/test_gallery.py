@@ -1,4 +1,4 @@
-"""The gallery: each published finding is reproduced under its release, and refjs is safe from it."""
+"""Each published bug in the gallery is reproduced under its release, and refjs is safe from it."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ PUBLISHED = {
     *("5957", "6459", "6469", "7602"),
 }
 OPEN = {"7564", "7567", "7549", "7213"}
-"""What the newest release still does."""
+"""The bugs that the newest release still has."""
 
 
 @cache
@@ -36,7 +36,7 @@ def _exhibit(name: str) -> Reproduction:
 
 
 def exhibit_of(finding: Finding) -> Reproduction:
-    """The exhibit, made once for all tests."""
+    """Return the reproduction of a finding, which is computed once for all tests."""
     return _exhibit(finding.name)
 
 
@@ -46,8 +46,8 @@ def number_of(finding: Finding) -> str:
 
 
 @pytest.mark.parametrize("finding", FINDINGS, ids=lambda finding: finding.name)
-def test_a_published_finding_is_reproduced(finding: Finding) -> None:
-    """Under the release the judges say what the report says; under refjs the same plan takes nothing."""
+def test_published_bug_reproduces_on_its_release_but_not_on_refjs(finding: Finding) -> None:
+    """Under the release, the checkers find what the report describes. Under refjs, the same plan loses nothing."""
     exhibit = exhibit_of(finding)
 
     assert exhibit.evidence
@@ -55,8 +55,8 @@ def test_a_published_finding_is_reproduced(finding: Finding) -> None:
 
 
 @pytest.mark.parametrize("finding", FINDINGS, ids=lambda finding: finding.name)
-def test_a_finding_is_small_enough_to_read(finding: Finding) -> None:
-    """At most five faults, which the promise covers, and ten publishes; the plan comes back from its YAML."""
+def test_each_plan_is_small_and_survivable(finding: Finding) -> None:
+    """A plan has at most five survivable faults and ten publishes, and survives conversion to YAML."""
     assert len(finding.faults) <= 5
     assert sum(publish.count for publish in finding.publishes) <= 10
     assert survivable(finding.plan, Setup(servers=finding.servers)).survivable
@@ -64,42 +64,42 @@ def test_a_finding_is_small_enough_to_read(finding: Finding) -> None:
 
 
 @pytest.mark.parametrize("finding", [each for each in FINDINGS if each.known_bug], ids=lambda finding: finding.name)
-def test_a_finding_has_the_cause_that_it_names(finding: Finding) -> None:
-    """The same release without that one lapse does not fail in this way."""
+def test_failure_disappears_without_its_named_bug(finding: Finding) -> None:
+    """The same release without that one bug does not fail in this way."""
     mended = replace(finding.profile, known_bugs=finding.profile.known_bugs - {finding.known_bug})
 
     assert not evidence(finding, play(finding, mended))
 
 
-def test_every_finding_is_there() -> None:
-    """Each published failure has its exhibit, each release has some, and no lapse is without one."""
+def test_gallery_covers_every_report_release_and_known_bug() -> None:
+    """Each published failure, each release and each known bug has at least one entry in the gallery."""
     assert {number_of(finding) for finding in FINDINGS} == PUBLISHED
     assert {finding.profile.name for finding in FINDINGS} == {*PROFILES} - {SAFE.name}
     assert {finding.known_bug for finding in FINDINGS} == {*KnownBug, None}
 
 
-def test_what_is_open_is_shown_under_the_newest_release() -> None:
-    """The newest release fails in the way of those reports that nothing has answered yet, and of no other."""
+def test_only_unfixed_bugs_reproduce_on_the_newest_release() -> None:
+    """The newest release shows exactly the bugs that have not been fixed."""
     assert {number_of(finding) for finding in FINDINGS if exhibit_of(finding).is_open} == OPEN
 
 
-def test_nothing_is_lost_without_power_where_every_write_is_synced() -> None:
-    """With ``sync_interval: always`` the power failures of the report take nothing, as it says."""
+def test_sync_always_prevents_the_power_failure_losses() -> None:
+    """With ``sync_interval: always``, the reported power failures lose nothing, as the report says."""
     unplugged = [finding for finding in FINDINGS if "power_failure" in finding.name]
 
     assert [evidence(finding, play(finding, NATS_2_12_1.syncing(0))) for finding in unplugged] == ["", ""]
 
 
 @pytest.mark.parametrize("seed", range(2, 6))
-def test_refjs_is_safe_whoever_leads(seed: int) -> None:
-    """With other seeds, and so other leaders, the plans take nothing from refjs either."""
+def test_refjs_passes_gallery_plans_with_other_seeds(seed: int) -> None:
+    """refjs also loses nothing with other seeds, which give other leaders."""
     runs = [play(replace(finding, seed=seed), SAFE) for finding in FINDINGS]
 
     assert {run.result.kind for run in runs} == {Kind.OK}
 
 
-def test_later_releases_lose_less() -> None:
-    """A release has all lapses of the one after it, but for what came with that, and breaks all of its rules."""
+def test_later_releases_have_a_subset_of_earlier_bugs() -> None:
+    """A release has all bugs of the next one except those that it introduced, and breaks all the same rules."""
     broken = [
         {name for name, value in msgspec.to_builtins(profile.rules).items() if value} - {"guard_empty_votes"}
         for profile in PROFILES.values()
@@ -110,13 +110,13 @@ def test_later_releases_lose_less() -> None:
         assert later.known_bugs - earlier.known_bugs <= {KnownBug.SYNC_DROPS_WRITES}
 
 
-def test_the_page_is_current() -> None:
-    """``python -m sim.commands.gallery_page`` has nothing to change."""
+def test_generated_gallery_page_is_up_to_date() -> None:
+    """``python -m sim.commands.gallery_page`` would change nothing."""
     assert PAGE.read_text() == page([row(exhibit_of(finding)) for finding in FINDINGS])
 
 
-def test_the_command_lists_what_was_expected_and_found(capsys: pytest.CaptureFixture[str]) -> None:
-    """``refjs sim gallery`` names finding, link and release, and says whether all is as expected."""
+def test_gallery_command_shows_link_release_and_result(capsys: pytest.CaptureFixture[str]) -> None:
+    """``refjs sim gallery`` gives the finding, link and release, and says whether the result is as expected."""
     assert main(["sim", "gallery", "power_failure"]) == 0
     reported = capsys.readouterr().out
     assert main(["sim", "gallery", "power_failure", "--json"]) == 0
@@ -129,13 +129,13 @@ def test_the_command_lists_what_was_expected_and_found(capsys: pytest.CaptureFix
 
 
 def test_an_unknown_finding_is_refused(capsys: pytest.CaptureFixture[str]) -> None:
-    """A finding that there is not costs one sentence, which lists what there is."""
+    """The error for an unknown finding lists the known ones."""
     assert main(["sim", "gallery", "nonsense"]) == 2
     assert "unknown finding 'nonsense'; choose from power_failure, " in capsys.readouterr().err
 
 
-def test_a_plan_of_the_gallery_can_be_run_again(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """What ``--plans`` prints is a plan like any other: it replays to the same history."""
+def test_printed_gallery_plan_replays_identically(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """The output of ``--plans`` is an ordinary plan, which replays to the same history."""
     main(["sim", "gallery", "bit_flips", "--plans"])
     (tmp_path / "plan.yaml").write_text(capsys.readouterr().out)
 

@@ -1,4 +1,4 @@
-"""docs/histories.md says how histories are written, and is right."""
+"""docs/histories.md describes the format of histories correctly."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ from sim.histories.records import Record
 PAGE = (Path(__file__).parents[2] / "docs" / "histories.md").read_text()
 
 
-def test_the_example_is_judged_as_the_page_says(tmp_path: Path) -> None:
-    """The smallest history is one, and gets the verdicts that stand below it."""
+def test_documented_example_gets_the_documented_verdict(tmp_path: Path) -> None:
+    """The minimal example is a valid history, and gets the verdicts that the page shows below it."""
     example, output = re.findall(r"```(?:json|console)\n(.*?)```", PAGE, flags=re.DOTALL)[:2]
     (tmp_path / "history.jsonl").write_text(example)
 
@@ -31,8 +31,10 @@ def test_the_example_is_judged_as_the_page_says(tmp_path: Path) -> None:
     assert [f"verdict: {result.kind}", *said] == output.splitlines()[1:]
 
 
-def test_the_list_of_the_readme_is_caught(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """The program on the first page records a history, and the judges see what its list has forgotten."""
+def test_readme_example_history_is_flagged_for_lost_messages(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """The README's program records a history, and the checkers find the messages that its list has lost."""
     readme = (Path(__file__).parents[2] / "README.md").read_text()
     (program,) = [each for each in re.findall(r"```python\n(.*?)```", readme, flags=re.DOTALL) if '"began"' in each]
     seeded = program.replace("stored, history", "random.seed(1)\nstored, history", 1)
@@ -43,8 +45,8 @@ def test_the_list_of_the_readme_is_caught(tmp_path: Path, capsys: pytest.Capture
     assert "of p1 are lost on every server" in capsys.readouterr().out
 
 
-def test_what_is_not_recorded_is_not_judged(tmp_path: Path) -> None:
-    """Without the lines that say what servers hold, the smallest history breaks nothing."""
+def test_loss_is_not_checked_without_observed_records(tmp_path: Path) -> None:
+    """Without the records of what the servers hold, the minimal example violates nothing."""
     example = re.findall(r"```json\n(.*?)```", PAGE, flags=re.DOTALL)[0]
     lines = [line for line in example.splitlines() if '"observed"' not in line]
     (tmp_path / "history.jsonl").write_text("\n".join(lines))
@@ -79,7 +81,7 @@ COMPLETED = '{"type":"completed","at":7,"client":"p1","operation":1,"outcome":"u
 def test_a_history_that_contradicts_itself_is_refused(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], lines: list[str], says: str
 ) -> None:
-    """What the page demands of the first line and of operations is checked, and the refusal names the line."""
+    """The page's rules for the first line and for operations are enforced, and the error names the line."""
     path = tmp_path / "history.jsonl"
     path.write_text("".join(f"{line}\n" for line in lines))
 
@@ -88,7 +90,7 @@ def test_a_history_that_contradicts_itself_is_refused(
 
 
 def test_every_record_is_described_with_its_fields() -> None:
-    """The table has a row for each record, with every field, bold where it must be there."""
+    """The table has a row for each record and lists all its fields, with the required ones in bold."""
     rows = dict(re.findall(r"^\| `([a-z ]+)` \| ([^|]*) \|", PAGE, flags=re.MULTILINE))
     expected = {}
     for record in get_args(Record):

@@ -86,7 +86,7 @@ def test_every_field_and_enum_value_of_the_api_is_generated() -> None:
 
 
 @pytest.mark.long
-def test_every_header_that_a_stream_reads_is_generated_with_each_special_value() -> None:
+def test_every_publish_header_and_special_value_is_generated() -> None:
     """A new publish header needs an entry in ``sim.scenarios.options``."""
     root = Path(types.__file__).parents[1]
     sources = [path.read_text() for folder in ("stream", "jetstream/streams") for path in (root / folder).glob("*.py")]
@@ -113,7 +113,7 @@ def test_every_accepted_pair_of_stream_options_is_generated() -> None:
     assert wanted - {frozenset(pair) for config in streams for pair in combinations(config, 2)} == set()
 
 
-def test_generated_plans_are_valid_and_copy_streams_of_every_retention_policy() -> None:
+def test_generated_plans_are_valid_and_copy_every_retention_policy() -> None:
     """Each plan is survivable, and mirrors and sources occur with all three retention policies."""
     plans, copied = [configurations.generate(Rng(seed)) for seed in range(60)], set[tuple[bool, object]]()
     for plan in plans:
@@ -126,7 +126,7 @@ def test_generated_plans_are_valid_and_copy_streams_of_every_retention_policy() 
     assert [parse_plan(plan.dump()) for plan in plans[:6]] == plans[:6]
 
 
-def test_a_varied_client_creates_its_stream_and_consumers_and_acknowledges() -> None:
+def test_generated_client_creates_and_drains_its_work_queue() -> None:
     """A work queue is empty after the client's consumer has received every message, with all kinds of reply."""
     consumer: options.Config = {"name": "c", "durable_name": "c", "ack_policy": "explicit", "ack_wait": 10**8}
     action = Vary(0, "v1", 14, 10, "V", 1, {"retention": "workqueue"}, (consumer,), ({"Nats-Msg-Id": "{turn}"},) * 2)

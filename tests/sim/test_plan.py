@@ -1,4 +1,4 @@
-"""Plans: everything that shapes a run, written, read back and refused."""
+"""A plan holds everything that determines a run. Plans can be saved and loaded, and invalid ones are refused."""
 
 from __future__ import annotations
 
@@ -24,28 +24,28 @@ BRIEF = "heal_ms: 1\nend_ms: 2\n"
 
 
 def test_the_page_of_faults_and_actions_is_current() -> None:
-    """``python -m sim.commands.plan_page`` has nothing to change."""
+    """``python -m sim.commands.plan_page`` would change nothing."""
     assert (ROOT / PAGE).read_text() == page()
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
-def test_a_plan_comes_back_from_its_text(name: str) -> None:
-    """What a seed draws, in every scenario, is read back from its YAML as the same plan."""
+def test_plan_round_trips_through_yaml(name: str) -> None:
+    """In every scenario, a generated plan is read back from its YAML unchanged."""
     plan = generate_plan(SCENARIOS[name], 3)
 
     assert parse_plan(plan.dump()) == plan
 
 
-def test_a_plan_holds_all_that_shapes_a_run() -> None:
-    """A plan read back from its text leads to the history of the seed that drew it."""
+def test_reloaded_plan_gives_the_same_history() -> None:
+    """A plan that is read back from its text gives the same history as the seed that generated it."""
     scenario = SCENARIOS["raft_group"]
     text = generate_plan(scenario, 5).dump()
 
     assert run(scenario, 5, parse_plan(text)).history.fingerprint() == run(scenario, 5).history.fingerprint()
 
 
-def test_each_step_stands_on_a_line_of_its_own() -> None:
-    """Faults and actions are one line each, the time first, nothing empty."""
+def test_each_step_is_written_on_its_own_line() -> None:
+    """Each fault and action takes one line, which starts with the time and omits empty fields."""
     text = Plan(5_000, 30_000, (Kill(1_000, 500, "n2"),), (Publish(0, "p1", 3), Scale(7, 5))).dump()
 
     assert "- {at_ms: 1000, fault: kill, lasting_ms: 500, target: n2}\n" in text
@@ -53,8 +53,8 @@ def test_each_step_stands_on_a_line_of_its_own() -> None:
     assert "subject" not in text
 
 
-def test_processing_costs_time() -> None:
-    """Where each event keeps a processor busy, a publish takes as much longer, and a slow process is slower still."""
+def test_step_us_setting_increases_publish_latency() -> None:
+    """If each event takes processor time, a publish takes correspondingly longer."""
 
     def typical(step_us: int) -> float:
         plan = Plan(20_000, 40_000, setup=Setup(step_us=step_us))
@@ -65,8 +65,8 @@ def test_processing_costs_time() -> None:
     assert quick + 4_000_000 < slow < quick + 40_000_000
 
 
-def test_what_a_plan_leaves_out_is_the_scenarios() -> None:
-    """A file with faults alone runs with the clients and the set-up of the scenario; an empty list is nobody."""
+def test_omitted_plan_fields_default_to_the_scenario() -> None:
+    """A plan with only faults uses the scenario's clients and set-up. An empty list means no clients."""
     scenario = SCENARIOS["raft_group"]
 
     assert run(scenario, 1, parse_plan(BRIEF)).plan.clients == scenario.clients
@@ -119,8 +119,8 @@ def test_what_a_plan_leaves_out_is_the_scenarios() -> None:
         ),
     ],
 )
-def test_a_bad_plan_is_refused_with_its_place(tmp_path: Path, text: str, says: str) -> None:
-    """What does not fit is refused in one sentence that names the file, the line and the field."""
+def test_invalid_plan_error_names_file_line_and_field(tmp_path: Path, text: str, says: str) -> None:
+    """An invalid plan is refused with a one-line error that names the file, the line and the field."""
     path = tmp_path / "plan.yaml"
     path.write_text(text)
 
@@ -131,16 +131,16 @@ def test_a_bad_plan_is_refused_with_its_place(tmp_path: Path, text: str, says: s
     assert "\n" not in str(caught.value)
 
 
-def test_a_plan_is_the_same_however_it_is_saved(tmp_path: Path) -> None:
-    """The encoding, the line ends and blank lines of a plan are of no consequence."""
+def test_plan_loads_with_any_encoding_and_line_endings(tmp_path: Path) -> None:
+    """The encoding, line endings and blank lines of a plan do not matter."""
     path = tmp_path / "plan.yaml"
     for name, data in ways_to_save(f"# d\u00e9j\u00e0 vu\n{BRIEF}"):
         path.write_bytes(data)
         assert load_plan(path) == parse_plan(BRIEF), name
 
 
-def test_unknown_names_are_refused() -> None:
-    """A fault names a server that there is, and a crash a client."""
+def test_unknown_server_or_client_name_is_refused() -> None:
+    """A fault must name an existing server, and a crash must name an existing client."""
     with pytest.raises(BadPlanError, match="the fault at 3 ms names the unknown server 'n9'; choose from n1, n2, n3"):
         check(Plan(5, 6, (Partition(3, 1, ("n9",)),)))
     with pytest.raises(BadPlanError, match="the crash at 4 ms names the unknown client 'p9'; choose from p1, p2, c1"):
@@ -160,15 +160,15 @@ def test_unknown_names_are_refused() -> None:
         (Plan(5, 6, clients=(Ask(4, "STREAM"),)), "at 4 ms is invalid: expected a complete API subject"),
     ],
 )
-def test_slips_in_a_plan_are_no_findings(plan: Plan, says: str) -> None:
-    """What cannot be simulated is refused before the run begins, not blamed on the servers."""
+def test_mistake_in_a_plan_is_refused_and_not_a_violation(plan: Plan, says: str) -> None:
+    """A plan that cannot be simulated is refused before the run, and is not blamed on the servers."""
     with pytest.raises(BadPlanError) as caught:
         run(SCENARIOS["leader_crash"], 1, plan)
     assert says in str(caught.value)
 
 
-def test_a_consumer_may_start_at_a_time() -> None:
-    """Every deliver policy of the API can be asked for."""
+def test_plan_may_use_deliver_policy_by_start_time() -> None:
+    """A plan may use any deliver policy of the API."""
     start: dict[str, object] = {"deliver_policy": "by_start_time", "opt_start_time": "2020-01-01T00:00:00Z"}
     clients = (AddStream(0), AddConsumer(0, config=start), Publish(0, "p1", 3), Pull(0, "c1"))
 
@@ -176,14 +176,14 @@ def test_a_consumer_may_start_at_a_time() -> None:
 
 
 @pytest.mark.parametrize("action", [Publish(1, "p1", 4), Pull(1, "p1"), Follow(1, "p1")])
-def test_a_stream_that_nobody_creates_is_refused(action: Publish | Pull | Follow) -> None:
-    """The clients of a plan replace the scenario's own, and without a stream they would do nothing, and all be well."""
+def test_client_of_a_stream_that_is_never_created_is_refused(action: Publish | Pull | Follow) -> None:
+    """A plan's clients replace the scenario's. Without a stream they would do nothing, and the run would pass."""
     with pytest.raises(BadPlanError, match="the client 'p1' uses the stream 'ORDERS', which no action creates"):
         run(SCENARIOS["leader_crash"], 1, Plan(2_000, 30_000, clients=(AddStream(0, "OTHER"), action)))
 
 
-def test_actions_are_told_in_words() -> None:
-    """Each action is a sentence."""
+def test_each_action_has_a_readable_description() -> None:
+    """Each action is described in a sentence."""
     actions = (
         AddStream(0, config={"max_msgs": 5}), AddStream(0, "TWIN", mirror="ORDERS"), Scale(0, 1), Publish(0, "p1", 1),
         Publish(0, "p1", 5, 1_500), Pull(0, "c1", work_ms=500), Crash(0, "c1", 250),

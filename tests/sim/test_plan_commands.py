@@ -1,4 +1,4 @@
-"""``refjs sim replay``, ``shrink`` and ``diff``: runs that were kept, repeated, made small and compared."""
+"""``refjs sim replay``, ``shrink`` and ``diff`` repeat, shrink and compare saved runs."""
 
 from __future__ import annotations
 
@@ -52,8 +52,8 @@ def lost(tmp_path: Path) -> Path:
     return path
 
 
-def test_a_loss_that_nobody_can_prevent_is_allowed(lost: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """What two lost disks of three take with them is an allowed loss, with the reason and an exit code of its own."""
+def test_losing_two_of_three_disks_is_an_allowed_loss(lost: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    """Losing two of three disks gives an allowed loss, with the reason and its own exit code."""
     assert main(["sim", "run", "--plan", str(lost), "--json"]) == 6
     reported = json.loads(capsys.readouterr().out)
     notes = {verdict["id"]: verdict["note"] for verdict in reported["properties"] if verdict["verdict"] != "ok"}
@@ -62,8 +62,8 @@ def test_a_loss_that_nobody_can_prevent_is_allowed(lost: Path, capsys: pytest.Ca
     assert "n1 and n2 lose fsynced data" in notes["P3"]
 
 
-def test_each_property_is_excused_by_lost_state_or_is_not() -> None:
-    """Whoever adds a property decides whether it may break where a quorum has lost its disks."""
+def test_every_property_says_whether_quorum_disk_loss_excuses_it() -> None:
+    """Each new property must be classified by whether it may be violated after a quorum has lost its disks."""
     assert FOLLOWS.isdisjoint(STANDS)
     assert set(PROPERTY_IDS) == FOLLOWS | STANDS
 
@@ -82,7 +82,7 @@ end_ms: 30000
 def test_a_saved_history_gets_the_verdict_of_its_run(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], plan: str, code: int
 ) -> None:
-    """``judge`` says of a simulated run what ``run`` said of it, in the same words and with the same exit code."""
+    """``judge`` gives a saved history the same verdicts and exit code as ``run`` did."""
     path, history = tmp_path / "plan.yaml", tmp_path / "run.jsonl"
     path.write_text(plan)
 
@@ -93,15 +93,17 @@ def test_a_saved_history_gets_the_verdict_of_its_run(
 
 
 @pytest.mark.parametrize(("what", "kind"), [("core", Kind.SAFETY), ("time", Kind.STUCK)])
-def test_a_run_that_broke_off_is_judged_by_that_alone(what: Literal["core", "time"], kind: Kind) -> None:
-    """What was lost or late in half a run says nothing."""
+def test_aborted_run_reports_only_the_abort(what: Literal["core", "time"], kind: Kind) -> None:
+    """Lost or late messages in an unfinished run prove nothing."""
     result = recheck(history(acked(1, 1, 2, 3), holds("n1"), Failed(4, what, ("it went wrong",))))
 
     assert [(verdict.property_id, verdict.kind) for verdict in result.verdicts] == [(what, kind)]
 
 
-def test_what_was_kept_is_repeated(lost: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """A saved plan and a saved history come to the same history again; a plan that was changed does not."""
+def test_saved_run_replays_identically_unless_its_plan_is_edited(
+    lost: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """A saved plan and a saved history replay to the same history. An edited plan does not."""
     plan, history = tmp_path / "kept.yaml", tmp_path / "kept.jsonl"
     main(["sim", "run", "--plan", str(lost), "--save-plan", str(plan), "--history", str(history)])
 
@@ -115,18 +117,18 @@ def test_what_was_kept_is_repeated(lost: Path, tmp_path: Path, capsys: pytest.Ca
 
 
 @pytest.mark.long
-def test_what_fails_under_a_release_is_made_small_under_it(capsys: pytest.CaptureFixture[str]) -> None:
-    """``shrink --profile`` finds the failure of a release, and the small plan names it."""
+def test_shrink_keeps_the_release_profile(capsys: pytest.CaptureFixture[str]) -> None:
+    """``shrink --profile`` finds the failure of a release, and the shrunk plan names that release."""
     words = ["sim", "shrink", "power_failure", "--seed", "4"]
     assert main(words) == 2
     assert main([*words, "--profile", "nats-2.15", "--json"]) == 3
     assert json.loads(capsys.readouterr().out)["plan"]["setup"]["profile"] == "nats-2.15"
 
 
-def test_a_difference_is_shown_with_what_led_to_it(
+def test_diff_shows_plan_changes_and_the_first_differing_event(
     lost: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Two runs are compared event by event, and their plans apart; equal ones are said to be equal."""
+    """``diff`` compares two runs event by event, and also compares their plans. It reports equal runs as identical."""
     other = tmp_path / "other.yaml"
     other.write_text(LOST.replace("at_ms: 45000", "at_ms: 44000"))
 
@@ -142,7 +144,7 @@ def test_a_difference_is_shown_with_what_led_to_it(
     assert '"mark":"paused"' in reported
 
 
-def test_a_history_that_ends_early_parts_there() -> None:
+def test_shorter_history_diverges_where_it_ends() -> None:
     """The end of the shorter history is a divergence, too."""
     longer = History(records=[Quieted(1), Ended(2, 3, 4)])
     parting = first_divergence(History(records=[Quieted(1)]), longer)
@@ -153,8 +155,8 @@ def test_a_history_that_ends_early_parts_there() -> None:
 
 
 @pytest.mark.slow
-def test_a_failing_plan_becomes_small() -> None:
-    """Of fifteen faults and two thousand publishes at most two and a dozen are left, with the same failure."""
+def test_failing_plan_shrinks_to_a_few_faults_and_publishes() -> None:
+    """Fifteen faults and two thousand publishes shrink to at most two and twelve, with the same failure."""
     scenario = raft_group(RaftRules(ack_before_sync=True))
     loss = Failure(Kind.SAFETY, "P3")
     failing = next(found for seed in range(10) if loss.seen_in((found := run(scenario, seed)).result))
@@ -170,8 +172,8 @@ def test_a_failing_plan_becomes_small() -> None:
     assert loss.seen_in(follow(last.best.plan).result)
 
 
-def test_the_first_smaller_plan_can_be_kept_at_any_time() -> None:
-    """Whoever stops halfway has a plan that fails in the same way and is not bigger."""
+def test_interrupted_shrink_has_a_smaller_failing_plan() -> None:
+    """Stopping halfway gives a smaller plan that fails in the same way."""
     scenario = raft_group(RaftRules(ack_before_sync=True))
     failing = next(found for seed in range(10) if (found := run(scenario, seed)).result.kind is Kind.SAFETY)
     halfway = shrink(failing, lambda plan: run(scenario, plan.seed or 0, plan))
@@ -181,8 +183,10 @@ def test_the_first_smaller_plan_can_be_kept_at_any_time() -> None:
     assert best.result.kind is Kind.SAFETY
 
 
-def test_the_shrunk_plan_is_told_and_written(lost: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """``shrink`` tells the story, and writes a plan that replays."""
+def test_shrink_prints_the_story_and_writes_a_replayable_plan(
+    lost: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """``shrink`` prints the story, and writes a plan that replays."""
     small = tmp_path / "small.yaml"
 
     assert main(["sim", "shrink", str(lost), "--out", str(small)]) == 6
@@ -190,13 +194,13 @@ def test_the_shrunk_plan_is_told_and_written(lost: Path, tmp_path: Path, capsys:
     assert "n1 loses its disk" in reported
     assert "P3 is violated" in reported
     plan = load_plan(small)
-    assert [type(fault) for fault in plan.faults] == [Kill, LostDisk, LostDisk]  # the pause had no part in it
+    assert [type(fault) for fault in plan.faults] == [Kill, LostDisk, LostDisk]  # The pause was irrelevant.
     assert sum(action.count for action in plan.clients or () if isinstance(action, Publish)) == 1
     assert main(["sim", "replay", str(small)]) == 0
 
 
-def test_what_does_not_fit_any_more_is_not_smaller(lost: Path) -> None:
-    """A plan that lacks what is left of it needs, such as its clients' stream, is passed over."""
+def test_shrink_skips_candidates_that_are_invalid_plans(lost: Path) -> None:
+    """A candidate that lacks something that its other steps need, such as its clients' stream, is skipped."""
 
     def refuse(plan: Plan) -> Run:
         raise BadPlanError(f"{len(plan.clients or ())} clients have no stream")
@@ -209,10 +213,10 @@ def test_what_does_not_fit_any_more_is_not_smaller(lost: Path) -> None:
 
 
 @pytest.mark.parametrize("command", ["judge", "replay", "shrink", "diff"])
-def test_a_history_of_another_version_gets_one_sentence(
+def test_history_from_another_version_gets_a_clear_error(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], command: str
 ) -> None:
-    """Where the plan in a history does not fit, nothing is run."""
+    """If the plan in a history is not valid in this version, nothing is run."""
     path = tmp_path / "old.jsonl"
     History(records=[Began("raft_group", 1, ("n1",), (), (), plan={"heal_ms": 1, "storms": 2}), Ended(0, 0, 0)]).save(
         path
@@ -222,7 +226,7 @@ def test_a_history_of_another_version_gets_one_sentence(
     assert "the plan in the history is not valid in this version of refjs: " in capsys.readouterr().err
 
 
-def test_what_holds_is_not_shrunk() -> None:
+def test_passing_run_cannot_be_shrunk() -> None:
     """A run without a failure has nothing to shrink."""
     with pytest.raises(NothingToShrinkError, match="the run has no violations"):
         next(shrink(run(raft_group(), 1, Plan(1_000, 30_000)), lambda _: pytest.fail("nothing is to be run")))
@@ -238,16 +242,18 @@ def test_what_holds_is_not_shrunk() -> None:
         (["shrink", "raft_group"], "the run has no violations"),
     ],
 )
-def test_bad_input_gets_one_sentence(capsys: pytest.CaptureFixture[str], words: list[str], says: str) -> None:
-    """What cannot be done is refused in one sentence, with exit code 2."""
+def test_bad_input_exits_two_with_a_one_line_error(
+    capsys: pytest.CaptureFixture[str], words: list[str], says: str
+) -> None:
+    """Bad input gets a one-line error and exit code 2."""
     assert main(["sim", *words]) == 2
     reported = capsys.readouterr().err
     assert says in reported
     assert reported.strip().count("\n") == 0
 
 
-def test_a_stream_goes_with_all_that_use_it() -> None:
-    """Of a short plan's two streams the one is left that the failure needs, without needless settings."""
+def test_shrink_removes_an_unneeded_stream_with_its_clients() -> None:
+    """Only the one of two streams that the failure needs remains, without unnecessary settings."""
     clients = tuple(
         action
         for name in ("S1", "S2")
@@ -275,8 +281,8 @@ def test_a_stream_goes_with_all_that_use_it() -> None:
     assert (small.faults, small.end_ms - small.heal_ms) == ((), 8_000)
 
 
-def test_nothing_smaller_is_tried_when_the_time_is_over(lost: Path) -> None:
-    """The run that was given is the result."""
+def test_shrink_tries_nothing_after_its_time_budget(lost: Path) -> None:
+    """If the time is already over, the result is the original run."""
     failing = follow(load_plan(lost))
     *_, last = shrink(failing, lambda _: pytest.fail("nothing is to be run"), is_over=lambda: True)
 

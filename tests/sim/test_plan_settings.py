@@ -124,7 +124,7 @@ def test_each_setup_field_changes_the_run_or_is_reported(name: str) -> None:
 
 
 @pytest.mark.parametrize("field", ["quicker", "snapshot_entries", "snapshot_part"])
-def test_a_bare_raft_group_follows_its_setup(field: str) -> None:
+def test_bare_raft_group_uses_the_timeouts_and_snapshot_settings(field: str) -> None:
     """The timeouts and the snapshot sizes of a plan reach Raft."""
     scenario, base = replace(SCENARIOS["raft_group"], properties=()), Setup(quicker=8, snapshot_entries=10)
     clients = appending(every_ms=80, count=30)

@@ -1,4 +1,4 @@
-"""SimPy's processes live in a simulated world, among its actions."""
+"""SimPy processes run in the simulated world, interleaved with its actions."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from sim.world.processes import Environment
 from sim.world.world import World
 
 
-def test_processes_take_turns_with_actions() -> None:
-    """A process waits in the world's time, and goes first in its nanosecond."""
+def test_simpy_processes_interleave_with_scheduled_actions() -> None:
+    """A process waits in simulated time, and runs before the actions of the same nanosecond."""
     world, seen = World(1), list[tuple[str, Nanos]]()
     environment = Environment(world)
 
@@ -29,8 +29,8 @@ def test_processes_take_turns_with_actions() -> None:
     assert done.processed
 
 
-def test_what_a_process_raises_is_raised() -> None:
-    """A mistake in a process ends the run, as one in an action does."""
+def test_exception_in_a_process_ends_the_run() -> None:
+    """An exception in a process ends the run, as one in an action does."""
     world = World(1)
     environment = Environment(world)
 

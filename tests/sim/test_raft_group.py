@@ -1,4 +1,4 @@
-"""Raft alone in the simulated world: safe when it keeps its rules, found out when it breaks them."""
+"""Raft alone in the simulator: it is safe if it keeps its rules, and is caught if it breaks them."""
 
 from __future__ import annotations
 
@@ -47,8 +47,8 @@ def fingerprints(scenario: str, seed: int) -> list[str]:
 @pytest.mark.req("CLU-PUB-001", "CLU-PUB-002", "CLU-PUB-004", "CLU-REC-001")
 @pytest.mark.parametrize("seed", range(12))
 @pytest.mark.long
-def test_raft_keeps_what_it_acknowledged(seed: int) -> None:
-    """Through kills, power failures, pauses, partitions and bad weather every property of the log holds."""
+def test_raft_keeps_acknowledged_entries_under_faults(seed: int) -> None:
+    """Every property of the log holds under kills, power failures, pauses, partitions and packet loss."""
     assert failed(run(SAFE, seed)) == []
 
 
@@ -56,8 +56,8 @@ def test_raft_keeps_what_it_acknowledged(seed: int) -> None:
     "rules", [RaftRules(ack_before_sync=True), RaftRules(blind_vote=True)], ids=["unsynced", "blind"]
 )
 @pytest.mark.long
-def test_broken_rules_are_found(rules: RaftRules) -> None:
-    """A group that acknowledges before it is durable, or votes blindly, loses what it acknowledged within 60 runs."""
+def test_ack_before_sync_and_blind_votes_are_caught_losing_data(rules: RaftRules) -> None:
+    """A group that acknowledges before syncing, or votes blindly, loses acknowledged entries within 60 runs."""
     scenario = raft_group(rules)
     judgements = (run(scenario, seed).result for seed in range(60))
     lost = next(each for each in judgements if any(v.property_id == "P3" and not v.ok for v in each.verdicts))
@@ -67,24 +67,24 @@ def test_broken_rules_are_found(rules: RaftRules) -> None:
 
 @pytest.mark.long
 def test_the_same_seed_gives_the_same_history_under_any_hash_seed() -> None:
-    """Two processes with different orders of hashes record byte-identical histories."""
+    """Two processes with different hash seeds record byte-identical histories."""
     first, second = fingerprints("raft_group", 11)
 
     assert first == second == run(SAFE, 11).history.fingerprint()
 
 
 def test_other_seeds_give_other_plans() -> None:
-    """The seed draws the plan."""
+    """The seed determines the plan."""
     assert generate_plan(SAFE, 1) == generate_plan(SAFE, 1) != generate_plan(SAFE, 2)
 
 
 def test_a_run_replays_from_its_plan() -> None:
-    """A run with the plan that its seed draws is the run of the seed."""
+    """A run with the plan that a seed generates equals the run of that seed."""
     assert run(SAFE, 5, generate_plan(SAFE, 5)).history.fingerprint() == run(SAFE, 5).history.fingerprint()
 
 
-def test_what_the_core_raises_is_a_finding() -> None:
-    """A run in which the core raises ends with a verdict that says what and where, and no other run is harmed."""
+def test_exception_in_the_core_is_a_safety_violation() -> None:
+    """An exception in the core gives a verdict with its text and location, and does not affect other runs."""
 
     def fail(*_args: object) -> RaftGroup:
         raise KeyError("a bug")
@@ -95,8 +95,8 @@ def test_what_the_core_raises_is_a_finding() -> None:
     assert "expected no exception, but at 0.000 s, KeyError: 'a bug' (test_raft_group.py:" in failed(outcome)[0]
 
 
-def test_a_debugger_may_quit() -> None:
-    """A run that is ended by a debugger is no finding."""
+def test_quitting_the_debugger_is_not_a_violation() -> None:
+    """``BdbQuit`` propagates, and is not reported as a finding."""
 
     def stop(*_args: object) -> RaftGroup:
         raise BdbQuit

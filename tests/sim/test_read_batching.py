@@ -1,4 +1,4 @@
-"""A server that has had to wait reads all that each socket has, and nothing overtakes the end of a connection."""
+"""A delayed server reads all pending data of each socket at once, and no event overtakes the end of a connection."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ def published(subject: bytes) -> list[Operation]:
     return Parser().feed(b"PUB %b 0\r\n\r\n" % subject)
 
 
-def test_each_kind_is_taken_at_once_in_its_order() -> None:
-    """Messages of servers, reads of one client, and syncs; another client has its own turn."""
+def test_queued_events_are_batched_by_kind_in_order() -> None:
+    """Peer messages, one client's reads, and syncs are each batched. Another client gets its own turn."""
     reported: list[PeerMessage] = [InterestRequest(PEER) for _ in range(3)]
     first, second, others = published(b"a"), published(b"b"), Received(OTHER, published(b"c"))
     waiting = deque[NodeEvent](
@@ -47,8 +47,8 @@ def test_each_kind_is_taken_at_once_in_its_order() -> None:
     assert (last.conn, len(waiting)) == (OTHER, 0)
 
 
-def test_nothing_overtakes_an_end() -> None:
-    """What comes behind it may be of another life of that server or client."""
+def test_batching_stops_at_a_closed_connection() -> None:
+    """Events after a disconnect may come from a new incarnation of that server or client."""
     for end in (PeerLost(PEER), ConnectionClosed(ONE)):
         late = PeerReceived(InterestRequest(PEER))
         waiting = deque[NodeEvent]([PeerReceived(InterestRequest(PEER)), end, late])

@@ -1,4 +1,4 @@
-"""What the rules of a release cost: the same plan under several, and clusters that go from one to another."""
+"""The effect of release profiles: one plan under several releases, and clusters that upgrade between them."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ BLACKOUT = PowerFailure(25_000, 2_000, ("n1", "n2", "n3"))
 
 
 def test_every_release_has_its_profile() -> None:
-    """What a plan may name and what the simulator knows are the same."""
+    """Every release that a plan may name has a profile, and every profile belongs to such a release."""
     assert set(PROFILES) == set(Release)
 
 
 @pytest.mark.parametrize("name", ["leader_crash", "raft_group"])
-def test_a_plan_says_whose_rules_hold(name: str) -> None:
-    """Where all machines lose power, the newest release of nats-server loses what it acknowledged, refjs nothing."""
+def test_blackout_loses_acked_data_on_nats_profile_but_not_on_refjs(name: str) -> None:
+    """If all machines lose power, the newest nats-server loses acknowledged messages, and refjs loses none."""
     kinds = {}
     for release in (Release.SAFE, Release.NATS_2_15):
         plan = parse_plan(Plan(40_000, 70_000, (BLACKOUT,), setup=Setup(profile=release)).dump())
@@ -36,7 +36,7 @@ def test_a_plan_says_whose_rules_hold(name: str) -> None:
 
 @pytest.mark.parametrize("seed", range(3))
 @pytest.mark.long
-def test_a_stream_comes_through_an_upgrade(seed: int) -> None:
+def test_stream_survives_a_rolling_upgrade(seed: int) -> None:
     """Servers of another release are replaced under load, and nothing is lost."""
     upgraded = run(SCENARIOS["upgrade"], seed)
 
@@ -44,8 +44,8 @@ def test_a_stream_comes_through_an_upgrade(seed: int) -> None:
     assert all(verdict.property_id != "R8" for verdict in upgraded.result.verdicts), "the old release breaks it"
 
 
-def test_the_command_runs_a_scenario_under_a_release(capsys: pytest.CaptureFixture[str]) -> None:
-    """``--profile`` changes whose rules hold, and nothing else of what the seed draws."""
+def test_profile_option_runs_a_scenario_under_another_release(capsys: pytest.CaptureFixture[str]) -> None:
+    """``--profile`` changes the release's rules, and nothing else that the seed determines."""
     usual = ["sim", "run", "power_failure", "--seed", "4", "--json"]
     codes = [main(usual), main([*usual, "--profile", "nats-2.15"])]
     verdicts = [msgspec.json.decode(line)["verdict"] for line in capsys.readouterr().out.splitlines()]

@@ -21,7 +21,7 @@ from sim.clients.scripts import ADDED
         (False, True, "[0].json.error.err_code", False),
     ],
 )
-def test_an_error_may_omit_a_message_id_only_after_an_erasure_and_a_fault(
+def test_missing_msg_id_is_excused_only_after_an_erasure_and_a_fault(
     place: str, *, no_erase: bool, has_fault: bool, expected: bool
 ) -> None:
     """A fault that follows the difference excuses nothing."""

@@ -17,15 +17,15 @@ from sim.plans.plan import BadPlanError
 from sim.world.setup import Setup
 
 
-def test_a_size_is_small_wherever_it_is_used_and_only_for_a_while() -> None:
-    """A module that has imported a constant has the small one, too."""
+def test_small_sizes_patches_every_importer_and_is_undone() -> None:
+    """A module that has imported a constant also sees the small value."""
     with small_sizes():
         assert vars(store)["ROWS"] == vars(message_index)["ROWS"] == 8
     assert vars(store)["ROWS"] == vars(message_index)["ROWS"] == 1024
 
 
-def test_small_sizes_lead_where_the_same_run_does_not_come() -> None:
-    """With fifty messages pages of the index are read back from disk, and no judge objects."""
+def test_small_sizes_reach_index_page_loading() -> None:
+    """With small sizes, fifty messages cause index pages to be read back from disk, and no property is violated."""
     reading = [each for each in mutants_of("refjs.stream.message_index") if each.before == "page.is_loaded = True"]
     clients = AddStream(0, replicas=1), Publish(0, "p1", 50, 5), AddConsumer(1_000), Pull(1_000, "c1")
     probes, plan = Probes(reading), Plan(1, 10_000, (), clients, Setup(servers=1))
@@ -56,8 +56,8 @@ def test_an_idle_compressed_stream_stops_writing_checkpoints(monkeypatch: pytest
     assert next(written) > 1
 
 
-def test_a_compiled_core_is_refused_in_a_sentence(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Its constants cannot be changed, and the run would only seem to be what it is called."""
+def test_small_sizes_refuses_a_compiled_core(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A compiled core's constants cannot be changed, so the run would silently use the normal sizes."""
     monkeypatch.setattr("sim.cluster.small_sizes.COMPILED", True)
 
     with pytest.raises(BadPlanError, match="require the uncompiled core"):

@@ -1,4 +1,4 @@
-"""The simulated world itself: its clock, network, disks and servers keep their own promises."""
+"""The simulator's own clock, network, disks and servers behave as specified."""
 
 from __future__ import annotations
 
@@ -30,15 +30,15 @@ from tests.unit.types.saved_files import ways_to_save
 class TestWorld:
     """Time and randomness."""
 
-    def test_time_is_exact(self) -> None:
-        """A hundred thousand delays of one nanosecond and one second end to the nanosecond."""
+    def test_simulated_time_adds_up_without_rounding(self) -> None:
+        """A hundred delays of one second and one nanosecond add up exactly."""
         world = World(1)
         for _ in range(100):
             world.run_until(world.now + SECOND + 1)
 
         assert world.now == 100 * (SECOND + 1)
 
-    def test_what_is_due_at_the_end_has_not_happened(self) -> None:
+    def test_run_until_excludes_actions_due_at_the_end(self) -> None:
         """Running until an instant leaves that instant's actions to the next run."""
         world, seen = World(1), list[Nanos]()
         world.at(5, lambda: seen.append(world.now))
@@ -48,8 +48,8 @@ class TestWorld:
         world.run_until(6)
         assert seen == [5]
 
-    def test_a_circle_of_actions_is_found(self) -> None:
-        """Actions that cause one another for ever at one instant end the run with an error instead of never."""
+    def test_endless_actions_at_one_instant_raise_an_error(self) -> None:
+        """Actions that trigger one another for ever at one instant end the run with an error instead of hanging."""
         world = World(1)
 
         def again() -> None:
@@ -59,7 +59,7 @@ class TestWorld:
         with pytest.raises(StuckError, match="simulated time stopped advancing at 7 ns"):
             world.run_until(SECOND)
 
-    def test_streams_are_independent_and_repeatable(self) -> None:
+    def test_random_streams_are_independent_and_repeatable(self) -> None:
         """A stream's numbers depend on the seed and its name, and on nothing drawn elsewhere."""
         world, again, other = World(7), World(7), World(8)
         world.stream("disk").next64()
@@ -73,8 +73,8 @@ class TestClock:
     """Offsets and drift."""
 
     @given(st.integers(-(10**12), 10**12), st.integers(-200_000, 200_000), st.integers(0, 10**15))
-    def test_when_is_the_inverse_of_shows(self, offset: int, drift: int, simulated: int) -> None:
-        """A clock shows a time first at the instant that ``when`` names, whatever its error."""
+    def test_clock_when_is_the_inverse_of_shows(self, offset: int, drift: int, simulated: int) -> None:
+        """``when`` returns the first instant at which a clock shows a time, whatever its offset and drift."""
         clock = Clock(offset, drift)
         first = clock.when(clock.shows(simulated))
 
@@ -84,8 +84,10 @@ class TestClock:
         st.lists(st.tuples(st.integers(-(10**11), 10**11), st.integers(-300_000, 300_000)), min_size=1, max_size=4),
         st.integers(1000, 10**11),
     )
-    def test_a_clock_that_is_set_never_falls(self, changes: list[tuple[int, int]], passes: int) -> None:
-        """However a clock is set and drifts, it goes forward, and ``when`` names the first instant of each time."""
+    def test_clock_never_goes_backwards_despite_jumps_and_drift(
+        self, changes: list[tuple[int, int]], passes: int
+    ) -> None:
+        """A clock always advances despite jumps and drift, and ``when`` gives the first instant of each time."""
         clock, simulated, shown = Clock(), 0, 0
         for by, drift in changes:
             clock.jump(by, simulated)
@@ -96,7 +98,7 @@ class TestClock:
             first = clock.when(shown)
             assert clock.shows(first) >= shown > clock.shows(first - 1)
 
-    def test_a_true_clock_starts_at_the_epoch(self) -> None:
+    def test_accurate_clock_starts_at_the_epoch(self) -> None:
         """A clock without error shows the epoch at the beginning."""
         assert Clock().shows(0) == EPOCH_NS
 
@@ -111,7 +113,7 @@ class TestNetwork:
     """Packets and pipes."""
 
     def test_a_packet_takes_latency_and_jitter(self) -> None:
-        """A packet arrives after the base latency and at most the jitter more."""
+        """A packet arrives after the base latency plus at most the jitter."""
         world, net = network(Weather(jitter_ns=1000))
         arrivals: list[Nanos] = []
         for _ in range(50):
@@ -123,7 +125,7 @@ class TestNetwork:
 
     @pytest.mark.parametrize("fifo", [True, False])
     def test_jitter_reorders_unless_fifo(self, fifo: bool) -> None:  # noqa: FBT001 - a parameter of the test
-        """Packets of one link overtake one another exactly where the link does not keep order."""
+        """Packets on one link overtake one another exactly if the link is not FIFO."""
         world, net = network(Weather(jitter_ns=MILLISECOND, fifo=fifo))
         arrivals: list[int] = []
         for number in range(20):
@@ -142,7 +144,7 @@ class TestNetwork:
 
         assert 1900 < len(arrivals) < 2300
 
-    def test_a_cut_is_directed_and_counted(self) -> None:
+    def test_link_cuts_are_one_way_and_reference_counted(self) -> None:
         """A cut stops one direction only, and a link cut twice needs two heals."""
         _, net = network()
         net.cut(between(["a"], ["b"]))
@@ -165,8 +167,8 @@ class TestNetwork:
 
         assert arrivals == list(range(30))
 
-    def test_a_broken_pipe_sends_nothing_on(self) -> None:
-        """What a cut had held up in a pipe when it broke is not sent after the heal."""
+    def test_broken_pipe_drops_data_held_by_a_partition(self) -> None:
+        """Data that a partition was holding back when the pipe broke is not sent after the heal."""
         world, net = network()
         pipe, arrivals = net.pipe("a", "b"), list[int]()
         net.cut([("a", "b")])
@@ -177,8 +179,8 @@ class TestNetwork:
 
         assert arrivals == []
 
-    def test_nobody_sends_again_for_ever(self) -> None:
-        """Where every packet is lost a pipe delivers nothing, and the run goes on."""
+    def test_pipe_with_total_packet_loss_does_not_hang(self) -> None:
+        """If every packet is lost, a pipe delivers nothing, and the run continues."""
         world, net = network(Weather(loss_ppm=1_000_000))
         arrivals = list[int]()
         net.pipe("a", "b").send(lambda: arrivals.append(1))
@@ -196,7 +198,7 @@ def disk(seed: int = 1) -> tuple[World, SimDisk]:
 class TestDisk:
     """What a kill and a power failure leave."""
 
-    def test_only_what_was_synced_survives_a_power_failure(self) -> None:
+    def test_only_synced_writes_survive_a_power_failure(self) -> None:
         """A power failure leaves what was written before a sync that completed, and no more."""
         world, tested = disk()
         done: list[str] = []
@@ -226,7 +228,7 @@ class TestDisk:
 
     @given(st.integers(0, 2**32), st.sampled_from(Fate))
     def test_a_replaced_file_is_durable_on_return(self, seed: int, fate: Fate) -> None:
-        """It overtakes earlier writes, and comes back whole, as does what its old content was linked to, or nothing."""
+        """A replacement overtakes earlier writes and stays intact. A link to the old content is intact or gone."""
         _, tested = disk(seed)
         tested.append("g/log", b"old")
         tested.sync_now()
@@ -240,8 +242,8 @@ class TestDisk:
         assert tested.read("g/past/1") in {b"", b"old and new"}
         assert fate is not Fate.LOST or tested.list("") == ["g/log"]
 
-    def test_a_replaced_file_takes_removals_beside_it_along(self) -> None:
-        """The directory becomes durable as a whole: what was removed there does not come back."""
+    def test_replacing_a_file_makes_removals_in_its_directory_durable(self) -> None:
+        """The whole directory becomes durable, so a file that was removed from it does not come back."""
         _, tested = disk()
         tested.append("g/log", b"old")
         tested.append("other/log", b"old")
@@ -252,8 +254,8 @@ class TestDisk:
         tested.fail_power(Fate.LOST)
         assert tested.list("") == ["g/since", "other/log"]
 
-    def test_a_replaced_file_waits_for_its_directory(self) -> None:
-        """In a new directory it is durable with the next sync, and no sooner."""
+    def test_replaced_file_in_a_new_directory_needs_a_sync(self) -> None:
+        """In a new directory, a replaced file becomes durable only with the next sync."""
         _, tested = disk()
         tested.append("other/log", b"old")
         tested.sync_now()
@@ -266,8 +268,8 @@ class TestDisk:
         assert tested.read("g/log") == b"kept"
 
     @given(st.integers(0, 2**32), st.sampled_from(Fate))
-    def test_what_is_kept_is_a_prefix(self, seed: int, fate: Fate) -> None:
-        """However a power failure treats unsynced appends, a prefix of the file is left; whole writes unless torn."""
+    def test_power_failure_keeps_a_prefix_of_unsynced_appends(self, seed: int, fate: Fate) -> None:
+        """A power failure leaves a prefix of the unsynced appends, made of whole writes unless they are torn."""
         _, tested = disk(seed)
         for part in (b"aaaa", b"bbbb", b"cccc"):
             tested.append("log", part)
@@ -279,7 +281,7 @@ class TestDisk:
         assert fate is not Fate.LOST or left == b""
 
     def test_a_torn_write_may_leave_zeros(self) -> None:
-        """The file has its new length, and none of the new bytes, or the first ones."""
+        """The file may have its new length with none or only the first of the new bytes."""
         left: set[bytes] = set()
         for seed in range(200):
             _, tested = disk(seed)
@@ -306,7 +308,7 @@ class Metronome:
 
 
 class Bench(Machine[str]):
-    """The machine that runs a metronome and notes its effects."""
+    """A machine that runs a metronome and records its effects."""
 
     def __init__(self) -> None:
         self.node = Metronome()
@@ -339,7 +341,7 @@ def server(clock: Clock | None = None) -> tuple[World, Server[str], Bench]:
 
 
 class TestServer:
-    """Deadlines and lives."""
+    """Deadlines, kills, restarts and pauses."""
 
     def test_a_node_is_woken_at_its_deadlines(self) -> None:
         """A node is stepped at each deadline it names, on its own clock, and not otherwise."""
@@ -349,8 +351,8 @@ class TestServer:
         assert [event for event, _ in bench.node.seen] == ["tick"] * 101
         assert [now - EPOCH_NS + 12345 for _, now in bench.node.seen[:3]] == [0, 10 * MILLISECOND, 20 * MILLISECOND]
 
-    def test_one_wakeup_is_under_way_however_many_events_come(self) -> None:
-        """Events between two deadlines add no wakeups to the agenda."""
+    def test_events_between_deadlines_schedule_no_extra_wakeups(self) -> None:
+        """Events between two deadlines add no wakeups to the event queue."""
         world, tested, _ = server()
         world.run_until(1)
         before = world.actions
@@ -359,7 +361,7 @@ class TestServer:
 
         assert world.actions == before
 
-    def test_a_killed_server_does_nothing_and_a_restarted_one_is_new(self) -> None:
+    def test_killed_server_gets_no_events_and_restarts_fresh(self) -> None:
         """After a kill no event and no old wakeup reaches the node; a restart boots another."""
         world, tested, bench = server()
         world.run_until(MILLISECOND)
@@ -375,8 +377,8 @@ class TestServer:
         assert [event for event, _ in bench.node.seen] == ["tick"] * 5
         assert (bench.stops, tested.life) == ([False], ProcessState.RUNNING)
 
-    def test_a_paused_server_takes_its_events_afterwards(self) -> None:
-        """What arrives in a pause waits, in order; deadlines are late."""
+    def test_paused_server_handles_its_events_after_resuming(self) -> None:
+        """Events that arrive during a pause are queued in order, and deadlines fire late."""
         world, tested, bench = server()
         world.run_until(MILLISECOND)
         tested.pause()
@@ -393,7 +395,7 @@ class TestServer:
 class TestHistory:
     """The record of a run."""
 
-    def test_a_history_comes_back_from_its_file(self, tmp_path: Path) -> None:
+    def test_history_round_trips_through_a_file(self, tmp_path: Path) -> None:
         """A saved history is read back with the same fingerprint."""
         world = World(3)
         history = History(world, [Began("by hand", 3, ("n1",), ("p1",))])
@@ -406,7 +408,7 @@ class TestHistory:
         assert again.records == history.records
         assert again.fingerprint() == history.fingerprint() != History(world).fingerprint()
 
-    def test_a_file_that_is_no_history_is_refused(self, tmp_path: Path) -> None:
+    def test_invalid_history_file_is_refused_with_its_line(self, tmp_path: Path) -> None:
         """The refusal names the file and the line."""
         began = '{"type":"began","scenario":"","seed":1,"servers":[],"clients":[]}'
         (tmp_path / "bad").write_text(f'{began}\n{{"type":"nonsense"}}\n')
@@ -417,8 +419,8 @@ class TestHistory:
         with pytest.raises(BadHistoryError, match=r"deep, line 2: "):
             load(tmp_path / "deep")
 
-    def test_a_history_is_the_same_however_it_is_saved(self, tmp_path: Path) -> None:
-        """The encoding, the line ends and blank lines of a history are of no consequence."""
+    def test_history_loads_with_any_encoding_and_line_endings(self, tmp_path: Path) -> None:
+        """The encoding, line endings and blank lines of a history do not matter."""
         history = History(World(3), [Began("by hand, s\u2019il vous pla\u00eet", 3, ("n1",), ("p1",))])
         history.mark(Mark.LED, "n1", group="g", term=2)
         history.save(tmp_path / "run.jsonl")
@@ -435,11 +437,11 @@ SERVERS, CLIENTS = ("n1", "n2", "n3", "n4"), ("p1", "p2")
 
 
 class TestTopology:
-    """What lies between endpoints, by the shape of the world."""
+    """The links between endpoints in each shape of topology."""
 
     @pytest.mark.parametrize("shape", Shape)
-    def test_everybody_reaches_everybody(self, shape: Shape) -> None:
-        """In each shape a packet goes from every endpoint to every other, and relays are no endpoints."""
+    def test_all_endpoints_reach_each_other_in_every_topology(self, shape: Shape) -> None:
+        """In each shape, a packet goes from every endpoint to every other, and relays do not count as endpoints."""
         world = World(1)
         net = Network(world, build(shape, SERVERS, CLIENTS, MILLISECOND), Weather())
         everybody, arrived = (*SERVERS, *CLIENTS), list[tuple[str, str]]()
@@ -451,8 +453,8 @@ class TestTopology:
         assert sorted(arrived) == sorted(pairs)
         assert endpoints(build(shape, SERVERS, CLIENTS, MILLISECOND)) == sorted(everybody)
 
-    def test_the_way_back_may_be_longer(self) -> None:
-        """Between regions each direction has its own latency; servers of one region are near."""
+    def test_latency_between_regions_is_asymmetric(self) -> None:
+        """Between regions, each direction has its own latency. Servers in one region have a low latency."""
         topology = build(Shape.REGIONS, SERVERS, CLIENTS, MILLISECOND)
         there, back, near = (
             paths_from(topology, a)[b].latency_ns for a, b in (("n1", "n3"), ("n3", "n1"), ("n1", "n4"))
@@ -460,8 +462,8 @@ class TestTopology:
 
         assert [far // MILLISECOND for far in (there, back, near)] == [111, 119, 1]
 
-    def test_a_thin_line_takes_time_for_each_byte(self) -> None:
-        """Two packets of 200 kB over a line of 2 MB/s arrive a tenth of a second apart; empty ones together."""
+    def test_limited_bandwidth_delays_large_packets(self) -> None:
+        """At 2 MB/s, two packets of 200 kB arrive a tenth of a second apart, and empty ones arrive together."""
         world = World(1)
         net = Network(world, build(Shape.HUB, SERVERS, CLIENTS, 1), Weather(jitter_ns=0))
         arrivals: list[Nanos] = []
@@ -472,8 +474,8 @@ class TestTopology:
         assert [round(when / SECOND, 3) for when in arrivals] == [0.0, 0.0, 0.1, 0.2]
         assert net.counts_bytes
 
-    def test_the_spread_has_its_mean_and_a_long_tail(self) -> None:
-        """What comes on top of a latency is the mean on average, mostly less, and now and then several times it."""
+    def test_extra_latency_has_the_given_mean_and_a_long_tail(self) -> None:
+        """The extra latency has the given mean. It is usually lower, and occasionally several times as large."""
         dice = BatchedRng(Rng(1))
         drawn = sorted(generate_spread(dice, 1000) for _ in range(10_000))
 
@@ -483,10 +485,10 @@ class TestTopology:
 
 
 class TestHabits:
-    """The tiers of a disk below software that does not sync, or keeps writes to itself."""
+    """A disk under software that does not sync its writes, or that buffers them in the process."""
 
-    def test_lazy_software_syncs_votes_at_once_and_logs_now_and_then(self) -> None:
-        """A sync makes a vote durable and not the log; that follows with the next interval."""
+    def test_lazy_sync_persists_votes_at_once_and_logs_at_intervals(self) -> None:
+        """A sync makes a vote durable at once. The log becomes durable at the next interval."""
         world = World(1)
         tested = SimDisk(world, Rng(1), disk_behaviour=DiskBehaviour(sync_every_ns=10 * SECOND))
         left = []
@@ -500,7 +502,7 @@ class TestHabits:
 
         assert left == [(b"vote", b""), (b"vote", b"entry")]
 
-    def test_what_a_process_kept_back_ends_with_it(self) -> None:
+    def test_killed_process_loses_only_its_unflushed_writes(self) -> None:
         """A killed process loses what it had not flushed, and only that."""
         world = World(1)
         tested = SimDisk(world, Rng(1), disk_behaviour=DiskBehaviour(flush_every_ns=SECOND))

@@ -54,7 +54,7 @@ def command(capsys: pytest.CaptureFixture[str], *words: str) -> tuple[int, Any]:
 
 @pytest.mark.long
 @pytest.mark.parametrize("example", MISTAKES)
-def test_a_typical_mistake_is_found_and_explained(example: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_buggy_example_app_fails_with_a_short_timeline(example: str, capsys: pytest.CaptureFixture[str]) -> None:
     """Each faulty example fails within 50 seeds, and a timeline of at most ten lines shows the cause."""
     code, result = command(capsys, str(EXAMPLES / f"{example}.py"), "--seeds", "50")
 
@@ -167,7 +167,7 @@ def test_a_failure_names_its_line(tmp_path: Path, body: str, outcome: str, detai
         ("await asyncio.start_server(print, port=0)", "called create_server, which is not simulated"),
     ],
 )
-def test_the_real_world_is_refused(
+def test_real_sockets_threads_and_addresses_are_refused(
     tmp_path: Path, body: str, sentence: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     """A socket, a thread or a foreign address ends the command with one sentence, even if the error is caught."""
@@ -176,7 +176,7 @@ def test_the_real_world_is_refused(
 
 
 @pytest.mark.long
-def test_the_marker_runs_a_test_in_the_simulator(pytester: pytest.Pytester) -> None:
+def test_pytest_marker_runs_a_test_in_the_simulator(pytester: pytest.Pytester) -> None:
     """A marked test passes or fails with a timeline, and can use other fixtures."""
     pytester.makepyfile(
         """
@@ -191,7 +191,7 @@ def test_the_marker_runs_a_test_in_the_simulator(pytester: pytest.Pytester) -> N
         """
     )
 
-    result = pytester.runpytest_subprocess("-p", "sim.pytest_plugin")  # an installation registers the same name
+    result = pytester.runpytest_subprocess("-p", "sim.pytest_plugin")  # Same name as when installed.
 
     result.assert_outcomes(passed=1, failed=1)
     result.stdout.fnmatch_lines(["The test fails with seed 0:", "*72.000 s  app logs: ready", "*FAILED assert*"])

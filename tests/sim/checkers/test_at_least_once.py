@@ -1,4 +1,4 @@
-"""C4 waits for no delivery that a consumer does not owe, and for each that it does."""
+"""C4 requires exactly the deliveries that a consumer owes."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ THREE: Final = (published(1, 1, 5), published(2, 2, 7), published(3, 3, 9))
 
 
 def answered(seq: int, at: int) -> Record:
-    """A message that a client is done with."""
+    """Return an ack of a message."""
     return Acked(at, "c1", CONSUMER, seq)
 
 
-def test_a_consumer_gives_nothing_new_while_it_awaits_all_the_answers_that_it_may() -> None:
-    """Slow clients hold it back, but not the answers that they gave, nor those to messages that are gone."""
+def test_consumer_at_max_ack_pending_owes_no_new_delivery() -> None:
+    """Unacked messages excuse a missing delivery, but acked messages and removed messages do not."""
     terms = ConsumerTerms(ack_wait=SECOND, max_ack_pending=1)
     slow = *created(CONSUMER, terms=terms), *THREE, got(1, 11), answered(1, 12), got(2, 13)
     again = got(2, 59 * SECOND, delivery=2)
@@ -30,8 +30,8 @@ def test_a_consumer_gives_nothing_new_while_it_awaits_all_the_answers_that_it_ma
     assert breaks(verdict("C4", *limited, *slow, again, holds("n1", (3, "v3")), END), Kind.LIVENESS, "v3")
 
 
-def test_a_consumer_that_has_given_up_awaits_no_answer() -> None:
-    """What was delivered as often as it may be holds nothing back when its last ack wait is over."""
+def test_exhausted_message_does_not_count_towards_max_ack_pending() -> None:
+    """A message that has reached ``max_deliver`` blocks nothing once its last ack wait has expired."""
     terms = ConsumerTerms(ack_wait=SECOND, max_ack_pending=1, max_deliver=2)
     begun = *created(CONSUMER, terms=terms), *THREE, got(1, 11), answered(1, 12), got(2, 13)
 
@@ -39,8 +39,8 @@ def test_a_consumer_that_has_given_up_awaits_no_answer() -> None:
     assert breaks(verdict("C4", *begun, got(2, 2 * SECOND, delivery=2), END), Kind.LIVENESS, "v3", "never delivered")
 
 
-def test_a_last_delivery_may_be_lost() -> None:
-    """It is missing among the consumer's deliveries; where none is, the message was due again."""
+def test_lost_final_delivery_is_excused_by_a_consumer_sequence_gap() -> None:
+    """A gap in the consumer sequence shows that the last delivery was lost. Without a gap, a redelivery was due."""
     terms = ConsumerTerms(ack_wait=SECOND, max_deliver=2)
     begun = *created(CONSUMER, terms=terms), *THREE, got(1, 11, number=1), got(2, 12, number=2), answered(3, 30)
 
@@ -50,8 +50,8 @@ def test_a_last_delivery_may_be_lost() -> None:
     assert len(verdict("C4", *begun, got(3, 20, number=4), END).findings) == 1
 
 
-def test_what_was_given_up_unseen_is_pending_no_more() -> None:
-    """C5 does not count a message whose last delivery was lost, but one that was delivered too seldom."""
+def test_message_exhausted_by_a_lost_delivery_is_not_pending() -> None:
+    """C5 does not count a message whose last delivery was lost, but counts one that has deliveries left."""
     terms = ConsumerTerms(ack_wait=SECOND, max_deliver=2, max_ack_pending=1)
     begun = *created(CONSUMER, terms=terms), *THREE, got(1, 11, number=1), answered(2, 30)
 
@@ -59,8 +59,8 @@ def test_what_was_given_up_unseen_is_pending_no_more() -> None:
     assert breaks(verdict("C5", *begun, got(2, 20, number=2), END), Kind.SAFETY, "max_ack_pending of 1")
 
 
-def test_an_interest_stream_keeps_nothing_for_a_consumer_that_is_yet_to_come() -> None:
-    """What came before the consumer is due where it is still there, and what came later always is."""
+def test_interest_stream_owes_earlier_messages_only_if_still_stored() -> None:
+    """A message from before the consumer's creation is due only if it is still stored. A later one is always due."""
     there = created("S", terms=StreamTerms(retention="interest")), created(CONSUMER, at=6, terms=ConsumerTerms())
     early = *acked(1, 1, 5, 8, message_id="v1"), *acked(3, 1, 12, 13, message_id="v1", duplicate=True)
     late = acked(2, 2, 9, 10)
@@ -70,8 +70,8 @@ def test_an_interest_stream_keeps_nothing_for_a_consumer_that_is_yet_to_come() -
     assert breaks(verdict("C4", *there, early, late, holds("n1")), Kind.LIVENESS, "v2", "never delivered")
 
 
-def test_an_answer_to_all_before_stands_for_deliveries_that_were_lost() -> None:
-    """Only where the consumer takes one answer for all."""
+def test_ack_all_covers_lost_deliveries_of_earlier_messages() -> None:
+    """An ack covers earlier lost deliveries only under the ack policy ``all``."""
     seen = *THREE, got(1, 11), got(3, 13), answered(3, 14), END
 
     assert verdict("C4", *created(CONSUMER, terms=ConsumerTerms(ack_policy="all")), *seen).ok
@@ -80,7 +80,7 @@ def test_an_answer_to_all_before_stands_for_deliveries_that_were_lost() -> None:
     )
 
 
-def test_a_delivery_before_the_confirmed_ack_is_not_called_a_redelivery() -> None:
+def test_c6_reports_the_real_redelivery_if_a_consumer_seq_is_reused() -> None:
     """A reused consumer sequence makes the first delivery look late. C6 must report the real redelivery instead."""
     first = published(1, 1, 5), got(1, 10, number=1), AckConfirmed(11, "c1", CONSUMER, 1), published(2, 1, 3 * SECOND)
     again = Delivered(4 * SECOND, "c1", CONSUMER, 1, 1, "v2", 1)

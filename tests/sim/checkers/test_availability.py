@@ -56,7 +56,7 @@ def test_nothing_is_required_without_a_healthy_majority(other: Marked) -> None:
     assert checked(at(10, Mark.KILLED, "n1"), other).ok
 
 
-def test_a_leader_that_followers_still_hear_has_time_to_step_down() -> None:
+def test_one_way_partition_gives_the_leader_extra_time_to_step_down() -> None:
     """A one-way partition adds two quorum checks to the limit."""
     deaf = Partition(10_000, 90_000, heard=True)
 
@@ -64,7 +64,7 @@ def test_a_leader_that_followers_still_hear_has_time_to_step_down() -> None:
     assert not checked(at(10, Mark.CUT, "n1"), at(70, Mark.LED, "n2"), fault=deaf).ok
 
 
-def test_each_side_of_a_bridge_is_a_majority() -> None:
+def test_bridged_partition_still_requires_a_leader() -> None:
     """A leader on one side keeps its quorum, and must be replaced if it steps down."""
     cuts, bridge = (at(10, Mark.CUT, "n1"), at(10, Mark.CUT, "n2")), Bridge(10_000, 90_000, "n3")
 

@@ -38,7 +38,7 @@ def holding(*numbers: int, last_seq: int = 3) -> Observed:
         (StreamTerms(max_msgs=2), Observed(100, "n1", "S", 2, "digest", ((1, "v2"), (2, "v3")))),
     ],
 )
-def test_a_missing_member_that_no_limit_explains_is_a_violation(terms: StreamTerms, held: Observed) -> None:
+def test_missing_batch_message_not_explained_by_a_limit_is_flagged(terms: StreamTerms, held: Observed) -> None:
     """A limit removes only the oldest messages, and never frees a sequence."""
     assert breaks(verdict("P10", created("S", terms=terms), BATCH, held), Kind.SAFETY, "was missing")
 
@@ -53,7 +53,7 @@ def test_a_missing_member_that_no_limit_explains_is_a_violation(terms: StreamTer
         (StreamTerms(retention="workqueue"), holding(1, 3)),
     ],
 )
-def test_a_member_that_a_limit_or_an_ack_may_have_removed_is_allowed(terms: StreamTerms, held: Observed) -> None:
+def test_batch_message_removed_by_a_limit_or_an_ack_is_allowed(terms: StreamTerms, held: Observed) -> None:
     """Normal retention can leave a part of a batch."""
     assert verdict("P10", created("S", terms=terms), BATCH, held).ok
 
@@ -98,7 +98,7 @@ def test_an_interleaved_batch_in_a_limited_stream_is_a_violation() -> None:
         ),
     ],
 )
-def test_damage_explains_a_missing_member_only_if_it_may_have_hit_every_copy(
+def test_damage_excuses_a_missing_message_only_if_it_can_hit_every_copy(
     replicas: int, marks: list[Marked], *, is_allowed: bool
 ) -> None:
     """The damage must follow the batch, and must leave no intact quorum."""
@@ -107,7 +107,7 @@ def test_damage_explains_a_missing_member_only_if_it_may_have_hit_every_copy(
     assert verdict("P10", stream, BATCH, marks, holding(1, 3)).ok is is_allowed
 
 
-def test_a_batch_with_damaged_members_in_the_only_copy_passes() -> None:
+def test_disk_damage_to_a_batch_on_a_single_replica_is_excused() -> None:
     """Misdirected writes destroy some members on a single server, and P10 is still checked."""
     (found,) = (each for each in run(SCENARIOS["corruption"], 611).result.verdicts if each.property_id == "P10")
 

@@ -1,4 +1,4 @@
-"""Every judge lets good histories pass and names what is wrong with a bad one."""
+"""Every checker passes a good history and describes what is wrong with a bad one."""
 
 from __future__ import annotations
 
@@ -56,8 +56,8 @@ def floor(at: int, seq: int) -> FloorSeen:
     return FloorSeen(at, CONSUMER, "n1", seq)
 
 
-def test_a_good_history_passes_every_judge() -> None:
-    """A history in which everything went well is OK by every property."""
+def test_a_good_history_passes_every_checker() -> None:
+    """A history in which nothing went wrong satisfies every property."""
     good = history(
         led(0, "n1", 1),
         acked(1, 1, 10, 20),
@@ -82,28 +82,28 @@ class TestLinearizableAppends:
     """P1."""
 
     def test_overlapping_appends_may_have_either_order(self) -> None:
-        """Two appends that overlap in time may stand in either order."""
+        """Two appends that overlap in time may be stored in either order."""
         assert verdict("P1", acked(1, 2, 0, 10), acked(2, 1, 5, 15)).ok
 
-    def test_an_append_after_an_acknowledged_one_stands_after_it(self) -> None:
-        """An append that began after another's acknowledgement breaks P1 with a lower sequence."""
+    def test_later_append_with_a_lower_sequence_is_flagged(self) -> None:
+        """An append that began after another was acknowledged violates P1 if it gets a lower sequence."""
         assert breaks(verdict("P1", acked(1, 2, 0, 10), acked(2, 1, 11, 15)), Kind.SAFETY, "v2", "v1", "above 2")
 
-    def test_the_violation_may_span_other_appends(self) -> None:
-        """The earliest completion counts, not the neighbour's."""
+    def test_misordered_appends_are_flagged_across_other_appends(self) -> None:
+        """The checker compares with the earliest completion, and not only with the neighbouring sequence."""
         assert breaks(
             verdict("P1", acked(1, 3, 0, 10), acked(2, 2, 0, 99), acked(3, 1, 11, 98)), Kind.SAFETY, "v3", "v1"
         )
 
-    def test_a_stored_publish_of_unknown_outcome_takes_part(self) -> None:
+    def test_stored_publish_with_unknown_outcome_is_checked_for_order(self) -> None:
         """An unacknowledged publish that is stored must have begun before later sequences were acknowledged."""
         stored = holds("n1", (1, "v2"), (2, "v1"))
 
         assert breaks(verdict("P1", acked(1, 2, 0, 10), unknown(2, 11), stored), Kind.SAFETY, "v2")
         assert verdict("P1", acked(1, 2, 0, 10), unknown(2, 9), stored).ok
 
-    def test_a_duplicate_needs_a_first_publish(self) -> None:
-        """An acknowledgement as a duplicate that nothing can have preceded breaks P1."""
+    def test_duplicate_ack_without_an_original_publish_is_flagged(self) -> None:
+        """A duplicate ack violates P1 if no earlier publish can have stored the message."""
         alone = acked(1, 1, 0, 10, message_id="a", duplicate=True)
 
         assert breaks(verdict("P1", alone), Kind.SAFETY, "no original could have")
@@ -113,15 +113,15 @@ class TestLinearizableAppends:
 class TestSequences:
     """P2."""
 
-    def test_a_sequence_given_twice_is_found(self) -> None:
+    def test_sequence_acked_for_two_messages_is_flagged(self) -> None:
         """Two messages acknowledged with one sequence break P2."""
         assert breaks(verdict("P2", acked(1, 7, 0, 1), acked(2, 7, 2, 3)), Kind.SAFETY, "7", "v1", "v2")
 
-    def test_a_sequence_reused_on_a_server_is_found(self) -> None:
+    def test_different_message_at_an_acked_sequence_is_flagged(self) -> None:
         """A server that holds another message at an acknowledged sequence breaks P2."""
         assert breaks(verdict("P2", acked(1, 1, 0, 1), holds("n2", (1, "v9"))), Kind.SAFETY, "n2", "v9", "v1")
 
-    def test_a_log_out_of_order_is_found(self) -> None:
+    def test_stored_sequences_out_of_order_are_flagged(self) -> None:
         """Sequences that do not grow along a server's log break P2."""
         stored = holds("n1", (2, "v2"), (1, "v1"))
         assert breaks(
@@ -131,7 +131,7 @@ class TestSequences:
             "1 followed out of order",
         )
 
-    def test_sequence_zero_is_found(self) -> None:
+    def test_ack_with_sequence_zero_is_flagged(self) -> None:
         """An acknowledgement without a sequence breaks P2."""
         assert not verdict("P2", acked(1, 0, 0, 1)).ok
 
@@ -139,8 +139,8 @@ class TestSequences:
 class TestNothingLost:
     """P3."""
 
-    def test_losses_are_placed_as_prefix_middle_and_postfix(self) -> None:
-        """A message lost everywhere is reported by its place among its client's messages."""
+    def test_losses_are_classified_as_prefix_middle_or_postfix(self) -> None:
+        """A message that every server has lost is reported with its position among its client's messages."""
         publishes = [acked(n, n, n, n) for n in range(1, 6)]
         found = verdict("P3", *publishes, holds("n1", (2, "v2"), (4, "v4")), holds("n2", (2, "v2"), (4, "v4")))
 
@@ -149,91 +149,91 @@ class TestNothingLost:
             True
         ] * 3
 
-    def test_a_loss_on_one_server_is_that_servers(self) -> None:
-        """A message that one server alone lacks is reported with that server."""
+    def test_loss_on_one_server_names_that_server(self) -> None:
+        """If only one server lacks a message, the finding names that server."""
         both = acked(1, 1, 0, 1), acked(2, 2, 2, 3)
         found = verdict("P3", *both, holds("n1", (1, "v1"), (2, "v2")), holds("n2", (2, "v2")))
 
         assert breaks(found, Kind.SAFETY, "n2 alone lacks 1", "v1")
 
-    def test_a_server_behind_has_lost_nothing_yet(self) -> None:
-        """What a server lacks behind its last sequence is a matter of catching up, L2."""
+    def test_lagging_server_is_not_reported_for_data_loss(self) -> None:
+        """Messages after a server's last sequence are not lost. L2 checks that the server catches up."""
         both = acked(1, 1, 0, 1), acked(2, 2, 2, 3)
         assert verdict("P3", *both, holds("n1", (1, "v1"), (2, "v2")), holds("n2", (1, "v1"))).ok
 
-    def test_an_altered_message_is_lost(self) -> None:
+    def test_altered_message_counts_as_lost(self) -> None:
         """Another value at the acknowledged sequence counts as a loss."""
         assert not verdict("P3", acked(1, 1, 0, 1), holds("n1", (1, "v2"))).ok
 
-    def test_a_stream_that_is_gone_is_found(self) -> None:
-        """Acknowledged publishes without any server that holds the stream break P3, where somebody looked."""
+    def test_missing_stream_with_acked_publishes_is_flagged(self) -> None:
+        """Acknowledged publishes violate P3 if the final listing shows that no server has the stream."""
         found = verdict("P3", acked(1, 1, 0, 1), Listed(9, "n1", ()))
         assert breaks(found, Kind.SAFETY, "no server holds the stream S")
 
-    def test_what_nobody_looked_at_is_not_judged(self) -> None:
-        """Where it was not recorded what servers hold, acknowledged publishes are neither lost nor kept."""
+    def test_loss_is_not_checked_without_final_server_state(self) -> None:
+        """If the servers' final contents were not recorded, P3 is reported as not checked."""
         assert verdict("P3", acked(1, 1, 0, 1)).word == "not checked"
 
     def test_an_unacknowledged_publish_may_be_lost(self) -> None:
-        """Nothing is promised of a publish with an unknown outcome."""
+        """A publish with an unknown outcome has no guarantee."""
         assert verdict("P3", unknown(1, 0), holds("n1")).ok
 
 
 class TestNoPhantoms:
     """P4."""
 
-    def test_a_recovered_publish_is_allowed_and_counted(self) -> None:
+    def test_stored_unacked_publish_is_allowed_and_counted(self) -> None:
         """A publish of unknown outcome may be stored."""
         found = verdict("P4", unknown(1, 0), holds("n1", (1, "v1")))
 
         assert (found.ok, found.note) == (True, "1 unacknowledged publish stored")
 
-    def test_a_message_that_nobody_published_is_found(self) -> None:
+    def test_stored_message_that_nobody_published_is_flagged(self) -> None:
         """A stored value without an invocation breaks P4."""
         assert breaks(verdict("P4", holds("n1", (1, "ghost"))), Kind.SAFETY, "n1", "ghost")
 
-    def test_a_message_is_not_stored_more_often_than_it_was_sent(self) -> None:
-        """Two copies of what was sent once break P4; each of two publishes with one value may be stored."""
+    def test_message_stored_more_often_than_sent_is_flagged(self) -> None:
+        """Two copies of a message that was sent once violate P4. Two publishes of one value may both be stored."""
         twice = holds("n1", (1, "v"), (2, "v"))
 
         assert breaks(verdict("P4", acked(1, 1, 0, 1, message_id="v"), twice), Kind.SAFETY, "n1 held 2 copies")
         assert verdict("P4", acked(1, 1, 0, 1, message_id="v"), acked(2, 2, 2, 3, message_id="v"), twice).ok
 
     def test_a_refused_publish_must_not_be_stored(self) -> None:
-        """A publish that failed for certain breaks P4 when it is stored."""
+        """Storing a publish that definitely failed violates P4."""
         assert not verdict("P4", unknown(1, 0, outcome=Outcome.FAIL), holds("n1", (1, "v1"))).ok
 
 
 class TestDeduplicated:
     """P6."""
 
-    def test_duplicates_name_the_stored_sequence(self) -> None:
+    def test_duplicate_ack_with_the_original_sequence_passes(self) -> None:
         """A second publish with the same ID is acknowledged as a duplicate of the first."""
         first, second = acked(1, 4, 0, 1, message_id="a"), acked(2, 4, 2, 3, message_id="a", duplicate=True)
         assert verdict("P6", first, second, holds("n1", (4, "a"))).ok
 
-    def test_two_sequences_for_one_id_are_found(self) -> None:
+    def test_two_sequences_for_one_message_id_are_flagged(self) -> None:
         """One ID acknowledged with two sequences breaks P6."""
         two = acked(1, 4, 0, 1, message_id="a"), acked(2, 5, 2, 3, message_id="a")
         assert breaks(verdict("P6", *two), Kind.SAFETY, "it got sequence 5")
 
-    def test_a_duplicate_acknowledged_as_new_is_found(self) -> None:
+    def test_duplicate_acked_as_new_is_flagged(self) -> None:
         """One ID acknowledged twice as new breaks P6."""
         two = acked(1, 4, 0, 1, message_id="a"), acked(2, 4, 2, 3, message_id="a")
         assert breaks(verdict("P6", *two), Kind.SAFETY, "acknowledged as new")
 
-    def test_a_message_stored_twice_is_found(self) -> None:
+    def test_message_id_stored_twice_is_flagged(self) -> None:
         """One ID stored twice breaks P6, whatever the acknowledgements said."""
         stored = holds("n1", (4, "a"), (5, "a"))
         assert breaks(verdict("P6", acked(1, 4, 0, 1, message_id="a"), stored), Kind.SAFETY, "n1", "2 copies")
 
-    def test_after_the_window_the_id_is_new(self) -> None:
+    def test_message_id_may_be_stored_again_after_the_window(self) -> None:
         """An ID that comes again after the window may be stored again."""
         late = acked(2, 5, 121 * SECOND, 122 * SECOND, message_id="a")
         assert verdict("P6", acked(1, 4, 0, 1, message_id="a"), late).ok
 
-    def test_a_window_that_was_short_once_is_not_judged_by_what_it_is_now(self) -> None:
-        """What a stream had forgotten before an update it may store again."""
+    def test_duplicates_are_checked_against_the_window_in_force_then(self) -> None:
+        """An ID that expired under an earlier, shorter window may have been stored again before the update."""
         again = acked(1, 1, 1, 2, message_id="a"), acked(2, 2, 9 * SECOND, 9 * SECOND + 1, message_id="a")
         now = Requested(
             10 * SECOND, "a", 9, Action.UPDATE_STREAM, "S", stream=StreamTerms(duplicate_window=60 * SECOND)
@@ -246,8 +246,8 @@ class TestDeduplicated:
             created = before, Completed(1, "a", 8, Outcome.OK)
             assert verdict("P6", *created, *again, *changed).ok is expected
 
-    def test_one_publish_may_be_stored_again_if_it_is_tried_for_longer_than_the_window(self) -> None:
-        """A client that gets no answer sends the same message again, and its stream may have forgotten the first."""
+    def test_publish_retried_beyond_the_window_may_be_stored_twice(self) -> None:
+        """A client that gets no ack resends the message, and the stream may have forgotten its ID by then."""
         stored = holds("n1", (4, "a"), (5, "a"))
         invoked = Invoked(0, "p1", 1, "S", "a", "a")
         completed = Completed(121 * SECOND, "p1", 1, Outcome.OK, 5, attempts=2)
@@ -258,24 +258,24 @@ class TestDeduplicated:
 class TestConsumers:
     """C3, C4, C6."""
 
-    def test_a_floor_that_moves_back_is_found(self) -> None:
+    def test_decreasing_ack_floor_is_flagged(self) -> None:
         """An ack floor below an earlier one of the same server breaks C3."""
         assert breaks(
             verdict("C3", delivered(1, 1), floor(2, 1), floor(3, 0)), Kind.SAFETY, "ack floor 0", "at least 1"
         )
 
-    def test_a_floor_over_an_undelivered_message_is_found(self) -> None:
+    def test_ack_floor_above_an_undelivered_message_is_flagged(self) -> None:
         """An ack floor that covers a stored message before its delivery breaks C3."""
         stored = holds("n1", (1, "v1"), (2, "v2"))
         found = verdict("C3", delivered(1, 1), floor(2, 2), delivered(3, 2), stored)
 
         assert breaks(found, Kind.SAFETY, "sequence 2 had not been delivered")
 
-    def test_a_message_that_is_never_delivered_is_found(self) -> None:
-        """An acknowledged publish that no delivery carries breaks C4, a matter of liveness."""
+    def test_message_that_is_never_delivered_is_flagged(self) -> None:
+        """An acknowledged publish that is never delivered violates C4, which is a liveness property."""
         assert breaks(verdict("C4", acked(1, 1, 0, 1)), Kind.LIVENESS, "v1", CONSUMER)
 
-    def test_a_delivery_after_the_double_ack_is_found(self) -> None:
+    def test_redelivery_after_a_confirmed_ack_is_flagged(self) -> None:
         """A message delivered after its acknowledgement was confirmed breaks C6."""
         confirmed = AckConfirmed(2, "c1", CONSUMER, 1)
 
@@ -284,8 +284,8 @@ class TestConsumers:
         again = AckConfirmed(10, "c1", CONSUMER, 1)
         assert not verdict("C6", delivered(1, 1), confirmed, delivered(9, 1, 2), again).ok
 
-    def test_a_leader_that_was_overtaken_ends_a_pull_for_itself_only(self) -> None:
-        """After ``409 Leadership Change`` nothing comes, unless two servers led when the client asked (C5).
+    def test_delivery_after_409_leadership_change_needs_two_leaders(self) -> None:
+        """No delivery follows ``409 Leadership Change``, unless two servers led when the client pulled (C5).
 
         Found by ``chaos`` with seed 10432, where a leader came back from behind a partition.
         """
@@ -300,8 +300,8 @@ class TestConsumers:
         assert not verdict("C5", old, Marked(3, Mark.DEPOSED, "n1", "$G/S-Wxh6ve17", 1), new, pull, over, late).ok
         assert not verdict("C5", old, new, pull, PullEnded(7, "c1", 1, "408 Request Timeout"), late).ok
 
-    def test_a_pull_that_a_cut_link_held_back_reaches_the_next_leader(self) -> None:
-        """Found by ``chaos_of_five`` with seed 100378: a server led again when the heal brought it an old request."""
+    def test_pull_delayed_by_a_partition_may_reach_the_next_leader(self) -> None:
+        """Found by ``chaos_of_five`` with seed 100378: a server was leader again when an old request reached it."""
         cut, healed = Marked(4, Mark.CUT, "n3"), Marked(6, Mark.HEALED, "n3")
         pull, over, late = (
             Pulled(5, "c1", CONSUMER, 1, 2),
@@ -316,16 +316,16 @@ class TestConsumers:
 class TestReplicas:
     """R11, L2."""
 
-    def test_unequal_messages_are_divergence(self) -> None:
-        """Replicas of equal length that hold different messages break R11 as safety."""
+    def test_replicas_with_different_messages_are_flagged(self) -> None:
+        """Replicas of equal length that hold different messages are a safety violation of R11."""
         found = verdict("R11", holds("n1", (1, "a")), holds("n2", (1, "b")))
         assert breaks(found, Kind.SAFETY, "a at sequence 1", "b at sequence 1")
 
-    def test_unequal_digests_are_divergence(self) -> None:
-        """Equal messages with unequal digests break R11 too: state is more than messages."""
+    def test_replicas_with_different_digests_are_flagged(self) -> None:
+        """Equal messages with unequal digests also violate R11, because the state includes more than messages."""
         assert not verdict("R11", holds("n1", (1, "a")), holds("n2", (1, "a"), digest="other")).ok
 
-    def test_a_replica_behind_is_a_matter_of_liveness(self) -> None:
+    def test_lagging_replica_violates_liveness_but_not_safety(self) -> None:
         """A replica that lags, or holds nothing, breaks L2 and not R11."""
         assert verdict("R11", holds("n1", (1, "a")), holds("n2")).ok
         assert breaks(
@@ -334,7 +334,7 @@ class TestReplicas:
         both = Placed(100, "S", ("n1", "n2"))
         assert breaks(verdict("L2", holds("n1", (1, "a")), both), Kind.LIVENESS, "n2 was at sequence 0")
 
-    def test_a_server_that_is_down_is_not_asked(self) -> None:
+    def test_killed_server_need_not_catch_up(self) -> None:
         """A server that was killed and did not start again is left out."""
         there = holds("n1", (1, "a")), Placed(100, "S", ("n1", "n2"))
         assert verdict("L2", Marked(1, Mark.KILLED, "n2"), *there).ok
@@ -344,12 +344,12 @@ class TestReplicas:
 class TestLeaders:
     """R1, L1, L3, L4."""
 
-    def test_two_leaders_of_a_term_are_found(self) -> None:
+    def test_two_leaders_in_one_term_are_flagged(self) -> None:
         """Two servers that lead one group in one term break R1."""
         assert verdict("R1", led(1, "n1", 1), led(2, "n2", 2)).ok
         assert breaks(verdict("R1", led(1, "n1", 3), led(2, "n2", 3)), Kind.SAFETY, "n1", "n2", "term 3")
 
-    def test_no_leader_at_the_bound_is_found(self) -> None:
+    def test_group_without_a_leader_at_the_deadline_is_flagged(self) -> None:
         """A group whose leader died and was not replaced in time breaks L1."""
         dead = [led(1, "n1", 1), Marked(2, Mark.KILLED, "n1")]
 
@@ -359,8 +359,8 @@ class TestLeaders:
         )
         assert verdict("L1", *dead, led(12 * SECOND, "n2", 2), quiet(10, 60 * SECOND)).ok
 
-    def test_the_metadata_comes_first(self) -> None:
-        """The metadata's leader is due after the heal, any other one after that: servers know their groups from it.
+    def test_leader_deadline_of_a_group_starts_at_the_meta_election(self) -> None:
+        """The meta leader is due after the heal, and other leaders after that, because the metadata defines groups.
 
         Found by ``chaos`` with seed 10920, and by ``damaged_disk`` with seed 18.
         """
@@ -372,28 +372,28 @@ class TestLeaders:
         assert breaks(verdict("L4", *late[:2], led(34 * SECOND, "n2", 2)), Kind.LIVENESS, "n2 became leader")
         assert breaks(verdict("L1", late[0], led(20 * SECOND, "n1", 2, group=META)), Kind.LIVENESS, f"{META} had no")
 
-    def test_a_deposed_leader_is_none(self) -> None:
-        """A server that was deposed leads no more."""
+    def test_deposed_leader_does_not_count_as_a_leader(self) -> None:
+        """A server that was deposed no longer counts as the leader."""
         deposed = led(5, "n1", 2, mark=Mark.DEPOSED)
         assert not verdict("L1", led(1, "n1", 1), deposed, quiet(10, 60 * SECOND)).ok
 
-    def test_a_run_too_short_to_tell_is_no_success(self) -> None:
-        """A run that ends before the bound does not pass for live."""
+    def test_run_ending_before_the_deadline_does_not_pass_liveness(self) -> None:
+        """A run that ends before the liveness bound does not pass L1."""
         assert not verdict("L1", led(1, "n1", 1), quiet(10, SECOND)).ok
 
-    def test_who_leads_may_not_be_recorded(self) -> None:
-        """Where publishes are acknowledged and nobody is said to lead, L1 is not judged, however long the run was."""
+    def test_leader_liveness_is_not_checked_without_leader_records(self) -> None:
+        """If publishes are acknowledged but no leader is recorded, L1 is not checked, however long the run was."""
         short = verdict("L1", acked(1, 1, 0, 1), quiet(10, SECOND))
 
         assert (short.word, short.note) == ("not checked", "leadership changes were not recorded")
 
-    def test_an_unanswered_publish_after_the_heal_is_found(self) -> None:
-        """A publish begun after heal and bound that is not acknowledged breaks L3."""
+    def test_unacked_publish_after_the_heal_is_flagged(self) -> None:
+        """A publish that starts after the heal and the bound violates L3 if it is not acknowledged."""
         open_end = unknown(1, 50 * SECOND)
         assert breaks(verdict("L3", open_end, quiet(10, 60 * SECOND)), Kind.LIVENESS, "v1")
 
-    def test_a_publish_may_be_lost_with_a_server_after_the_heal(self) -> None:
-        """A conversation ends servers; and the first publish to one that lost its power long ago is sent in vain."""
+    def test_publish_to_a_dead_server_after_the_heal_is_excused(self) -> None:
+        """Vectors may kill servers after the heal. The first publish to a server that lost power earlier also fails."""
         killed, quiet_run = Marked(50 * SECOND - 1, Mark.KILLED, "n2"), quiet(10, 60 * SECOND)
         assert verdict("L3", killed, unknown(1, 50 * SECOND), quiet_run).ok
         gone = Marked(5, Mark.POWER_FAILED, "n2")
@@ -403,15 +403,15 @@ class TestLeaders:
         assert not verdict("L3", gone, acked(2, 1, 6, 7), invoked, broken, quiet_run).ok
         assert not verdict("L3", gone, invoked, replace(broken, error="timed out"), quiet_run).ok
 
-    def test_a_publish_that_waits_for_ever_is_found(self) -> None:
-        """A client that began before the heal, and still waits long after it, breaks L3; one that went on does not."""
+    def test_publish_that_hangs_past_the_heal_is_flagged(self) -> None:
+        """A client that still waits long after the heal violates L3. A client that has moved on does not."""
         waiting = Invoked(5, "p1", 1, "S", "v1")
         assert breaks(verdict("L3", waiting, quiet(10, 60 * SECOND)), Kind.LIVENESS, "v1", "ended without a response")
         assert verdict("L3", waiting, acked(2, 1, 6, 7), quiet(10, 60 * SECOND)).ok
         assert verdict("L3", unknown(1, 5), quiet(10, 60 * SECOND)).ok
         assert verdict("L3", waiting, quiet(10, 20 * SECOND)).ok, "it had no time to find the new leader"
 
-    def test_an_election_long_after_the_heal_is_found(self) -> None:
+    def test_election_long_after_the_heal_is_flagged(self) -> None:
         """Leadership that still changes when the bound has passed breaks L4."""
         late = led(50 * SECOND, "n2", 9)
         assert breaks(verdict("L4", led(1, "n1", 1), quiet(10, 60 * SECOND), late), Kind.LIVENESS, "n2", "term 9")
@@ -421,8 +421,8 @@ class TestLeaders:
 class TestCommits:
     """R7."""
 
-    def test_a_lost_disk_counts_until_its_server_is_heard_of_again(self) -> None:
-        """Its answers may be held back as long as a link is clogged.  Found by ``chaos_of_five`` with seed 200421."""
+    def test_wiped_server_counts_as_durable_until_it_reports_again(self) -> None:
+        """A clogged link can delay a wiped server's earlier acks. Found by ``chaos_of_five`` with seed 200421."""
         late, servers = 20 * SECOND, ("n1", "n2", "n3")
         lost = Marked(SECOND, Mark.WIPED, "n2")
         back = Logged(2 * SECOND, "n2", "g", 3, 1, 7, committed=True)
@@ -431,8 +431,8 @@ class TestCommits:
         assert verdict("R8", lost, counted).ok
         assert breaks(verdict("R8", lost, back, counted), Kind.SAFETY, "3 voters", "durable on n1")
 
-    def test_who_left_a_group_has_forgotten_its_vote_there(self) -> None:
-        """It joins anew with an empty log; in its other groups it stays bound."""
+    def test_server_that_left_a_group_may_vote_again_in_the_same_term(self) -> None:
+        """The server rejoins with an empty log. Its votes in other groups still bind it."""
         votes = Voted(1, "n5", "g", 3, "n4"), Voted(9, "n5", "g", 3, "n2")
 
         assert verdict("R6", votes[0], Marked(5, Mark.LEFT, "n5", "g"), votes[1]).ok
@@ -442,8 +442,8 @@ class TestCommits:
             "the vote for n4 in term 3",
         )
 
-    def test_a_server_may_leave_in_the_moment_in_which_it_learns_much(self) -> None:
-        """A server that was paused may commit and leave at once; back in the group it begins with an empty log.
+    def test_commit_index_may_drop_after_leaving_the_group(self) -> None:
+        """A paused server may commit and leave at the same instant. It rejoins the group with an empty log.
 
         Found by ``chaos_of_five`` with seed 60288.
         """
@@ -456,8 +456,8 @@ class TestCommits:
 class TestMembers:
     """R9."""
 
-    def test_an_overtaken_leader_counts_by_the_members_of_its_time(self) -> None:
-        """Memberships follow one another in the log; a server that was paused may count by an old one last.
+    def test_memberships_are_compared_in_log_order_not_in_time_order(self) -> None:
+        """Memberships are ordered by the log, so a paused leader may commit with an old membership last.
 
         Found by ``chaos_of_five`` with seed 50334.
         """
@@ -472,8 +472,8 @@ class TestMembers:
             verdict("R9", counted[0], counted[2]), Kind.SAFETY, "became n1, n2, n3,", "two disjoint majorities"
         )
 
-    def test_members_that_are_gone_decide_nothing(self) -> None:
-        """Where most of them are, the operator lets the rest go on with others."""
+    def test_quorum_overlap_is_not_required_after_losing_a_majority(self) -> None:
+        """If a majority is permanently lost, the operator lets the remaining members continue with new ones."""
         old, new = (
             Logged(at, "n1", "g", at, 2, 7, committed=True, voters=voters, durable=voters)
             for at, voters in ((10, ("n1", "n2", "n3")), (20, ("n1", "n4")))
@@ -487,8 +487,8 @@ class TestMembers:
 class TestPlacement:
     """M3."""
 
-    def test_what_was_asked_before_may_be_carried_out_later(self) -> None:
-        """A request whose answer came late, or never, may have been carried out last; one that was answered not."""
+    def test_unanswered_update_may_determine_the_final_placement(self) -> None:
+        """A request with a late or missing response may have been applied last, but one that was answered may not."""
         wish = StreamTerms(num_replicas=1)
         early = Requested(5, "admin", 901, Action.UPDATE_STREAM, "S", stream=wish)
         last = created("S", at=7, terms=StreamTerms(num_replicas=3))
@@ -513,17 +513,17 @@ class TestCopies:
 
     @staticmethod
     def judged(mirrored: list[tuple[int, str]], sourced: list[tuple[int, str]]) -> Verdict:
-        """Judge the copies of a stream that holds v1 at 1 and v2 at 4."""
+        """Check the copies of a stream that holds v1 at sequence 1 and v2 at sequence 4."""
         streams = {"S": [(1, "v1"), (4, "v2")], "M": mirrored, "C": sourced}
         observed = [Observed(90, "n1", name, held[-1][0], "", tuple(held)) for name, held in streams.items()]
         return verdict("P12", Copies(80, "M", "S", is_mirror=True), Copies(80, "C", "S", is_mirror=False), *observed)
 
-    def test_a_mirror_keeps_sequences_and_a_source_the_order(self) -> None:
-        """Both are what the property asks for."""
+    def test_mirror_with_same_sequences_and_source_in_order_pass(self) -> None:
+        """A mirror with the origin's sequences and a source with the origin's order satisfy P12."""
         assert self.judged([(1, "v1"), (4, "v2")], [(1, "v1"), (2, "v2")]).ok
 
-    def test_what_is_lost_doubled_or_moved_is_named(self) -> None:
-        """Each difference breaks P12, with its place."""
+    def test_lost_duplicated_or_renumbered_copy_is_flagged(self) -> None:
+        """Each difference violates P12, and the finding gives its position."""
         good = [(1, "v1"), (4, "v2")]
         assert breaks(
             self.judged([(1, "v1"), (2, "v2")], good),
@@ -536,8 +536,8 @@ class TestCopies:
         assert breaks(self.judged(good, [(1, "v1")]), Kind.SAFETY, "expected v2", "had 1 message without it")
 
 
-def test_what_went_to_two_leaders_may_be_stored_by_both() -> None:
-    """Only where the one that was overtaken leads again: else it stores nothing."""
+def test_double_store_window_exists_only_if_the_old_leader_returns() -> None:
+    """A message sent to two leaders may be stored by both, but only if the replaced leader is elected again."""
     group = "$G/S-a"
     marks = [
         Marked(1 * SECOND, Mark.LED, "n1", group, 1),

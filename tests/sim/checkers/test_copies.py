@@ -37,14 +37,14 @@ def violated(
     return [verdict.property_id for verdict in result.verdicts if not verdict.ok]
 
 
-def test_a_work_queue_may_remove_only_what_its_copy_holds() -> None:
+def test_work_queue_may_remove_only_messages_its_copy_has_stored() -> None:
     """A message that is in neither stream was acknowledged too early, and one that is in both was never removed."""
     assert violated("workqueue", [], [1, 2, 3, 4]) == []
     assert violated("workqueue", [], [1, 2, 4]) == ["P12", "W1"]
     assert violated("workqueue", [4], [1, 2, 3, 4]) == ["W3"]
 
 
-def test_an_interest_stream_keeps_messages_for_a_copy_after_the_copy_has_started() -> None:
+def test_copy_of_an_interest_stream_may_miss_only_earlier_messages() -> None:
     """Messages from before the copy's consumer existed are lost to it."""
     assert violated("interest", [], [3, 4]) == []
     assert violated("interest", [], [2, 4]) == ["P12"]

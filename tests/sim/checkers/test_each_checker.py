@@ -1,4 +1,4 @@
-"""For every property a small history that keeps it, and one that breaks it, and what the judge says of that."""
+"""For every property: a small history that satisfies it, one that violates it, and the checker's finding."""
 
 from __future__ import annotations
 
@@ -68,7 +68,7 @@ from tests.sim.histories import (
 
 
 class Case(NamedTuple):
-    """A property, what keeps it, what breaks it, and words of the finding."""
+    """A property, a history that satisfies it, a history that violates it, and words of the finding."""
 
     property_id: str
     good: Records
@@ -78,7 +78,7 @@ class Case(NamedTuple):
 
 
 def sent(operation: int, seq: int) -> list[Record]:
-    """One of several publishes that were under way on one connection."""
+    """One of several publishes that were in flight on one connection."""
     publish = Invoked(operation, "p1", operation, "S", f"v{operation}", connection="p1#1")
     return [publish, Completed(50, "p1", operation, Outcome.OK, seq)]
 
@@ -90,12 +90,12 @@ def batched(operation: int, seq: int) -> list[Record]:
 
 
 def sized(first: int, last: int, messages: int, *, at: int = 5, size: int = 10, deleted: int = 0) -> Sized:
-    """What ``n1`` counts in the stream."""
+    """The stream's counts as ``n1`` reports them."""
     return Sized(at, "n1", "S", first, last, messages, size, deleted)
 
 
 def outrun(operation: int, at: int) -> list[Record]:
-    """A write that was refused because somebody else was faster."""
+    """A write that was refused because another client wrote first."""
     wish = Invoked(at, "p1", operation, "S", f"v{operation}", subject="a", expects=0)
     return [wish, Completed(at + 1, "p1", operation, Outcome.FAIL)]
 
@@ -111,29 +111,29 @@ def voters(*names: str, durable: tuple[str, ...]) -> Logged:
 
 
 def given(seq: int, at: int, *, delivery: int = 1, pending: int | None = None, stored: int = 0) -> Delivered:
-    """A delivery with what the server said besides; the first pull asked for it."""
+    """A delivery for the first pull request, with the server's metadata."""
     return Delivered(at, "c1", CONSUMER, seq, delivery, f"v{seq}", delivery, 1, pending, stored)
 
 
 def read(at: int, seq: int) -> list[Record]:
-    """A read of what is last on ``a``."""
+    """A read of the last message on ``a``."""
     return [Reading(at, "c1", 800, "S", "a"), Completed(at + 1, "c1", 800, Outcome.OK, seq, value=f"v{seq}")]
 
 
 def postponed(delay: int) -> list[Record]:
-    """The first message, which its client gives back at once, for as long as ``delay``."""
+    """The first message, which its client naks at once with ``delay``."""
     heard = Heard(2, "c1", CONSUMER, 1, "nak", 1, delay)
     return [Pulled(0, "c1", CONSUMER, 1, 1), given(1, 1), Acked(1, "c1", CONSUMER, 1, "nak"), heard]
 
 
 def told(messages: int, at: int, terms: StreamTerms | None = None) -> StreamInfoSeen:
-    """What ``n1`` says of a stream without gaps."""
+    """The info that ``n1`` reports for a stream without gaps."""
     first = min(1, messages)
     return StreamInfoSeen(at + 1, "i1", "S", at, "n1", first, messages, messages, 10, terms=terms)
 
 
 def stands(at: int, *, unanswered: int, floor: int) -> ConsumerInfoSeen:
-    """What ``n1`` says of a consumer that has made one delivery."""
+    """The info that ``n1`` reports for a consumer that has made one delivery."""
     return ConsumerInfoSeen(at + 1, "i1", CONSUMER, at, "n1", 1, 1, floor, 0, unanswered)
 
 
@@ -502,8 +502,8 @@ CASES: Final = (
 
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: case.property_id)
-def test_each_judge_can_fail(case: Case) -> None:
-    """Every judge lets the one history pass, and says in words what is wrong with the other."""
+def test_each_checker_passes_a_good_history_and_flags_a_bad_one(case: Case) -> None:
+    """Every checker passes the good history, and describes what is wrong with the bad one."""
     good, bad = verdict(case.property_id, *case.good), verdict(case.property_id, *case.bad)
 
     assert good.findings == ()
@@ -511,8 +511,8 @@ def test_each_judge_can_fail(case: Case) -> None:
     assert [word for word in case.words if word not in bad.findings[0]] == []
 
 
-def test_what_no_digest_shows_is_judged_too() -> None:
-    """A field that differs between two servers, or that a snapshot does not bring back, breaks R10."""
+def test_field_differing_between_replicas_or_snapshots_is_flagged() -> None:
+    """A field that differs between two servers, or that a snapshot does not restore, violates R10."""
     found = Unequal(1, "n1", "g", 5, "ack floor of c", "3", "2")
 
     assert verdict("R10", found).findings == (
@@ -526,8 +526,8 @@ def test_what_no_digest_shows_is_judged_too() -> None:
     )
 
 
-def test_no_message_is_told_of_that_is_too_old() -> None:
-    """A stream that forgets by age may tell of a first message for a little longer."""
+def test_reported_first_message_older_than_max_age_is_flagged() -> None:
+    """A stream with ``max_age`` may report an expired first message only for a short grace period."""
     terms = created("S", terms=StreamTerms(max_age=3 * SECOND))
 
     def findings(stored: int) -> tuple[str, ...]:
@@ -543,8 +543,8 @@ def test_no_message_is_told_of_that_is_too_old() -> None:
     )
 
 
-def test_pulls_that_wait_are_counted() -> None:
-    """A server tells of each pull that has waited for a while, and waits on."""
+def test_consumer_info_omitting_a_waiting_pull_is_flagged() -> None:
+    """A server must report each pull request that has waited for a while and is still waiting."""
     reported = [FloorSeen(52 * SECOND, CONSUMER, "n1", 0, waiting=waiting) for waiting in (0, 1)]
 
     assert verdict("C5", *WAITED, reported[1]).ok
@@ -553,8 +553,8 @@ def test_pulls_that_wait_are_counted() -> None:
     )
 
 
-def test_what_is_due_again_comes_in_time() -> None:
-    """A message whose ack wait is over comes with the pull that waits, if it may come again."""
+def test_pull_expiring_while_a_redelivery_is_due_is_flagged() -> None:
+    """A message whose ack wait has expired must go to the waiting pull request, if it may be redelivered."""
     delivered = acked(1, 1, 48 * SECOND, 49 * SECOND), given(1, 50 * SECOND + 5)
     again = given(1, 51 * SECOND + 9, delivery=2)
 
@@ -567,8 +567,8 @@ def test_what_is_due_again_comes_in_time() -> None:
     )
 
 
-def test_a_pull_is_ended_in_time() -> None:
-    """A client that knows how long to wait pulls anew, and a pull that was neither filled nor ended breaks L3."""
+def test_pull_without_messages_or_a_final_status_is_flagged() -> None:
+    """A client pulls again after its own timeout. A pull that was neither filled nor ended by then violates L3."""
     pulls = [Pulled(at * SECOND, "c1", CONSUMER, number, 2) for number, at in enumerate((50, 54), start=1)]
     records = *quiet(10, 60 * SECOND), *pulls, got(1, 51 * SECOND, pull=1)
     bounds = Bounds(pull_ns=4 * SECOND)
@@ -585,8 +585,8 @@ def test_a_pull_is_ended_in_time() -> None:
     )
 
 
-def test_a_client_that_asks_is_told_where_a_consumer_stands() -> None:
-    """An answer comes soon as long as nothing befalls the servers; else it may take until leaders are there again."""
+def test_slow_consumer_info_is_flagged_unless_a_server_failed() -> None:
+    """Without faults, a response must come soon. After a fault, it may take until there are leaders again."""
     records = [*created(CONSUMER), FloorSeen(2 * SECOND, CONSUMER, "n1", 0), FloorSeen(9 * SECOND, CONSUMER, "n1", 0)]
     killed = Marked(4 * SECOND, Mark.KILLED, "n2")
 
@@ -603,12 +603,12 @@ def test_a_client_that_asks_is_told_where_a_consumer_stands() -> None:
     )
 
 
-def test_no_property_is_without_a_case() -> None:
-    """There is a case for every property that histories are judged by."""
+def test_every_property_has_a_test_case() -> None:
+    """There is a case for every property against which histories are checked."""
     assert [case.property_id for case in CASES] == list(PROPERTY_IDS)
 
 
-def test_two_histories_of_one_seed_are_compared() -> None:
+def test_determinism_checker_shows_the_first_differing_record() -> None:
     """The first record that differs is shown."""
     one, other = history(acked(1, 1, 0, 1)), history(acked(1, 2, 0, 1))
 

@@ -35,14 +35,14 @@ def test_each_checker_explains_its_violation(property_id: str) -> None:
     assert not any(mark in finding for finding in found.findings for mark in ("Terms(", "object at 0x", "None"))
 
 
-def test_a_bare_statement_does_not_count_as_an_explanation() -> None:
+def test_finding_without_expected_and_actual_counts_as_unexplained() -> None:
     """The check that the other tests rely on can fail."""
     bare = conclude("P1", "", ["the script leaves its text at some step"], examined=1)  # type: ignore[list-item]
 
     assert unexplained(bare) == list(bare.findings)
 
 
-def test_no_checker_bypasses_the_common_form() -> None:
+def test_every_checker_builds_findings_with_the_shared_helper() -> None:
     """mypy lets ``conclude`` accept only a ``Finding``, and no checker makes one without ``violation``."""
     casts: dict[str, int] = {}
     for path in SIM.rglob("*.py"):
@@ -58,7 +58,7 @@ def test_no_checker_bypasses_the_common_form() -> None:
 
 
 @pytest.mark.parametrize("what", get_args(get_type_hints(Failed)["what"]))
-def test_a_run_that_fails_is_explained_too(what: str) -> None:
+def test_crashed_or_stuck_run_is_explained_in_the_same_form(what: str) -> None:
     """An exception, a stuck simulation and a failed setup are reported in the same form as any violation."""
     (found,) = check_run(history(Failed(SECOND, what, ("it broke",)))).verdicts  # type: ignore[arg-type]
 

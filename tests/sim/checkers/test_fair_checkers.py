@@ -1,4 +1,4 @@
-"""Judges condemn no healthy system, and let pass no loss because something may be gone."""
+"""Checkers pass healthy systems, and a legitimate removal never excuses an unrelated loss."""
 
 from __future__ import annotations
 
@@ -62,12 +62,12 @@ THREE: Final = (published(1, 1, 5), published(2, 2, 7), published(3, 3, 9))
 
 
 def judged(records: Records) -> CheckResult:
-    """The judgement of a history in which no consumer must receive everything."""
+    """Check a history in which no consumer has to receive every message."""
     return check_history(History(records=[Began("by hand", 1, ("n1", "n2"), ("p1",)), *history(*records).records[1:]]))
 
 
 def limited(operation: int = 900, at: int = 0, **terms: int | str) -> list[Record]:
-    """The stream is created with some ``terms``, or gets them by another creation or update."""
+    """The stream is created with ``terms``, or is updated to them if ``at`` is given."""
     action = Action.UPDATE_STREAM if at else Action.CREATE_STREAM
     asked = StreamTerms(**terms)  # type: ignore[arg-type]  # the cases name each with a value of its type
     return [
@@ -318,23 +318,23 @@ ILL: Final[dict[str, tuple[str, Records]]] = {
 
 
 @pytest.mark.parametrize("name", HEALTHY)
-def test_a_healthy_system_is_not_condemned(name: str) -> None:
-    """Whatever clients may ask for, and whatever a history leaves out, breaks no property."""
+def test_healthy_history_violates_no_property(name: str) -> None:
+    """No legitimate client operation, and no omission from a history, violates a property."""
     found = judged(HEALTHY[name])
 
     assert [verdict.findings for verdict in found.verdicts if not verdict.ok] == []
 
 
-def test_who_is_deleted_need_receive_nothing() -> None:
-    """A consumer that must receive everything must do so while it is there."""
+def test_deleted_consumer_need_not_receive_messages() -> None:
+    """A consumer has to receive every message only while it exists."""
     there = STREAM, consumer(), published(1, 1, 5), holds("n1", (1, "v1"))
 
     assert not verdict("C4", *there).ok
     assert verdict("C4", *there, requested(Action.DELETE_CONSUMER, CONSUMER, 20)).ok
 
 
-def test_a_slow_consumer_need_not_have_come_to_the_end() -> None:
-    """What is behind the last message given to a consumer that is still at work may come; what is before it was due."""
+def test_slow_consumer_is_flagged_only_for_skipped_messages() -> None:
+    """If a consumer is still working, messages after its last delivery may yet come, but earlier ones were due."""
     last = 60 * SECOND
     there = STREAM, consumer(ack_wait=SECOND), *THREE, taken(2, last - SECOND, 1)
 
@@ -345,14 +345,14 @@ def test_a_slow_consumer_need_not_have_come_to_the_end() -> None:
 
 
 @pytest.mark.parametrize("name", ILL)
-def test_what_may_go_excuses_nothing_else(name: str) -> None:
-    """A loss that no request and no limit explains is found, and so is what only looks explained."""
+def test_violation_is_flagged_despite_unrelated_limits_or_deletes(name: str) -> None:
+    """A loss that no request or limit explains is found, and so is one that only appears to be explained."""
     property_id, records = ILL[name]
 
     assert property_id in [verdict.property_id for verdict in judged(records).verdicts if verdict.kind is not Kind.OK]
 
 
-def test_a_cluster_may_not_deny_a_stream_that_exists() -> None:
+def test_stream_not_found_is_excused_only_for_a_missing_stream() -> None:
     """M5 accepts "stream not found" for a malformed request only if the stream is really missing."""
     create = Request(at=0, lane="create", subject="$JS.API.STREAM.CREATE.%S", json={"name": "%S"})
     gets = [Request(at=12, lane=name, subject=f"$JS.API.STREAM.MSG.GET.%{name}") for name in "ST"]

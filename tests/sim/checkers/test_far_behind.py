@@ -1,4 +1,4 @@
-"""A server that was away while much was stored, and what befalls the snapshot on its way to it."""
+"""A server that has missed many messages gets a snapshot, despite faults during the transfer."""
 
 from __future__ import annotations
 
@@ -28,11 +28,11 @@ WINDOW: Final = 1
     [Kill(TROUBLE_MS, 8_000), Partition(TROUBLE_MS, 6_000, ("n3",)), Kill(TROUBLE_MS, 2_000, "n3")],
     ids=["the leader ends", "the link is cut", "the follower ends"],
 )
-def test_a_snapshot_arrives_whatever_happens_on_the_way(trouble: Fault) -> None:
-    """Over a slow line a server gets what it missed, though leader, follower or line fails; few parts go twice."""
+def test_snapshot_transfer_survives_leader_follower_or_link_failure(trouble: Fault) -> None:
+    """A server catches up over a slow link though the leader, follower or link fails. Few parts are sent twice."""
     away = Partition(15_000, BACK_MS - 15_000, ("n3",)), SlowLinks(BACK_MS - 1_000, 35_000, ("n3",), 300)
     publishing = Publish(15_500, "p1", 1_400, 5, padding=3_000), Publish(BACK_MS, "p2", 100)
-    clients = AddStream(0, config={"max_msgs": 500}), *publishing  # so that the log is longer than the state
+    clients = AddStream(0, config={"max_msgs": 500}), *publishing  # Log longer than the state.
     outcome = run(SCENARIOS["leader_crash"], 4, Plan(75_000, 110_000, (*away, trouble), clients), capture=True)
 
     assert failed(outcome) == []

@@ -1,4 +1,4 @@
-"""What is left of a stream at the end, and where its consumers stand, is held to what was asked for."""
+"""The final contents of a stream and the positions of its consumers are checked against the requests."""
 
 from __future__ import annotations
 
@@ -25,22 +25,22 @@ from tests.sim.checkers.test_each_checker import done
 from tests.sim.histories import CONSUMER, SECOND, acked, breaks, created, got, holds, led, published, quiet, verdict
 
 FIVE = [each for seq in range(1, 6) for each in published(seq, seq, 2 * seq, subject="a" if seq % 2 else "b")]
-"""The odd ones on ``a``, the even ones on ``b``."""
+"""Five messages. The odd ones are on ``a``, and the even ones on ``b``."""
 
 
 def purged(*, seq: int = 0, keep: int = 0, subject: str = "") -> list[Record]:
-    """A purge of a part of the stream, when everything was there."""
+    """A partial purge of the stream after all five messages were stored."""
     asked = Requested(20, "admin", 950, Action.PURGE, "S", seq=seq, subject=subject, keep=keep)
     return [asked, Completed(21, "admin", 950, Outcome.OK)]
 
 
 def held(*seqs: int) -> Record:
-    """What a server holds of the five."""
+    """The final state of a server that holds some of the five messages."""
     return holds("n1", *((seq, f"v{seq}") for seq in seqs), digest="")
 
 
-def test_a_purge_leaves_what_it_was_to_keep() -> None:
-    """The last messages of the subject, as many as were to be kept, are no loss that a purge excuses."""
+def test_purge_removing_messages_it_should_keep_is_flagged() -> None:
+    """A purge does not excuse the loss of the newest ``keep`` messages, or of messages on other subjects."""
     purge = purged(keep=2, subject="a")
 
     assert verdict("P3", *FIVE, purge, held(2, 3, 4, 5)).ok
@@ -48,8 +48,8 @@ def test_a_purge_leaves_what_it_was_to_keep() -> None:
     assert breaks(verdict("P3", *FIVE, purge, held(3, 4, 5)), Kind.SAFETY, "v2", "lost")
 
 
-def test_a_purge_removes_all_but_what_it_was_to_keep() -> None:
-    """Of what was there before, no more is left than was to be kept."""
+def test_purge_leaving_more_than_keep_is_flagged() -> None:
+    """At most ``keep`` of the earlier messages may remain."""
     purge = purged(keep=2, subject="a")
 
     assert verdict("P11", *FIVE, purge, held(2, 3, 4, 5)).ok
@@ -58,8 +58,8 @@ def test_a_purge_removes_all_but_what_it_was_to_keep() -> None:
     )
 
 
-def test_a_purge_ends_where_it_was_to() -> None:
-    """Where a first sequence to keep was named, that one stays, and on its subject nothing before it."""
+def test_purge_by_sequence_must_stop_exactly_at_that_sequence() -> None:
+    """The message at the given sequence stays, and all earlier messages on the subject are removed."""
     purge = purged(seq=3, subject="a")
 
     assert verdict("P3", *FIVE, purge, held(2, 3, 4, 5)).ok
@@ -68,16 +68,16 @@ def test_a_purge_ends_where_it_was_to() -> None:
     assert breaks(verdict("P11", *FIVE, purge, held(1, 2, 3, 4, 5)), Kind.SAFETY, "v1")
 
 
-def test_what_a_subject_has_too_much_of_goes_and_no_more() -> None:
-    """A limit of each subject excuses those that so many came after, whatever has become of these."""
+def test_max_msgs_per_subject_excuses_only_the_oldest_messages() -> None:
+    """The limit excuses a message only if enough later ones came on its subject, whatever became of those."""
     terms = created("S", terms=StreamTerms(max_msgs_per_subject=2))
 
     assert verdict("P3", terms, *FIVE, held(2, 3, 4, 5)).ok
     assert breaks(verdict("P3", terms, *FIVE, held(2, 4, 5)), Kind.SAFETY, "v3", "lost")
 
 
-def test_what_a_server_tells_goes_together() -> None:
-    """A stream that is told to have a limit has no more messages, as soon as that is said."""
+def test_stream_info_exceeding_its_own_limit_is_flagged() -> None:
+    """Stream info that reports a limit must not report more messages than that limit allows."""
     limited = StreamTerms(max_msgs_per_subject=2)
     good, bad = (
         StreamInfoSeen(9, "i1", "S", 8, "n1", 1, 5, messages, 50, subjects=2, terms=limited) for messages in (4, 5)
@@ -89,7 +89,7 @@ def test_what_a_server_tells_goes_together() -> None:
     )
 
 
-def test_the_same_messages_have_the_same_size() -> None:
+def test_equal_messages_with_different_byte_counts_are_flagged() -> None:
     """Two servers that hold the same messages count the same bytes."""
     one, same, other = (Sized(9, server, "S", 1, 3, 3, size) for server, size in (("n1", 90), ("n2", 90), ("n2", 80)))
 
@@ -97,8 +97,8 @@ def test_the_same_messages_have_the_same_size() -> None:
     assert breaks(verdict("P9", one, other), Kind.SAFETY, "S on n2", "expected 90 bytes", "had 80 bytes")
 
 
-def test_what_is_too_old_goes() -> None:
-    """When there has been a leader for a while, no server holds what is older than the stream allows."""
+def test_message_kept_beyond_max_age_is_flagged() -> None:
+    """Once there has been a leader for a while, no server may hold a message older than ``max_age``."""
     calm = quiet(10 * SECOND, 60 * SECOND)
     short, long = (created("S", terms=StreamTerms(max_age=age * SECOND)) for age in (5, 300))
     late = holds("n1", (1, "v1"))
@@ -114,8 +114,8 @@ def test_what_is_too_old_goes() -> None:
     )
 
 
-def test_the_floor_follows_what_was_confirmed() -> None:
-    """An ack floor that stays behind is told, and so is a delivery that is given up before its time."""
+def test_ack_floor_or_ack_pending_that_is_too_low_is_flagged() -> None:
+    """An ack floor that lags behind confirmed acks is flagged, and so is a delivery that is given up too early."""
     begun = [*created(CONSUMER, terms=ConsumerTerms(max_deliver=3)), got(1, 5, number=1), got(2, 6, number=2)]
     stands = {name: (2, 2, floor, 0, open_) for name, floor, open_ in (("good", 1, 1), ("low", 0, 1), ("gone", 1, 0))}
     reported = {name: ConsumerInfoSeen(11, "i1", CONSUMER, 10, "n1", *position) for name, position in stands.items()}
@@ -125,8 +125,8 @@ def test_the_floor_follows_what_was_confirmed() -> None:
     assert breaks(verdict("C12", *begun, *done(1, 7), reported["gone"]), Kind.SAFETY, "num_ack_pending 1", "reported 0")
 
 
-def test_what_was_given_up_holds_the_floor_back() -> None:
-    """An ack that comes too late moves no floor: by then the message had had its last delivery, and was given up."""
+def test_late_ack_after_max_deliver_keeps_ack_floor() -> None:
+    """A late ack need not move the floor, because the message has had its last delivery and was given up."""
     terms = ConsumerTerms(max_deliver=2, ack_wait=5 * SECOND)
     begun = [*created(CONSUMER, terms=terms), got(1, 5, number=1), got(2, 6, number=2), *done(2, 7)]
     again = got(1, 5 * SECOND, number=3, delivery=2)
@@ -141,8 +141,8 @@ def test_what_was_given_up_holds_the_floor_back() -> None:
     assert breaks(verdict("C12", *begun, *late, reported[2]), Kind.SAFETY, "reported 0", "at least 2")
 
 
-def test_no_message_comes_more_often_than_it_may() -> None:
-    """A delivery behind the last that a consumer may make is told."""
+def test_delivery_beyond_max_deliver_is_flagged() -> None:
+    """A delivery after the last one that ``max_deliver`` allows violates C5."""
     terms = created(CONSUMER, terms=ConsumerTerms(max_deliver=2))
     again = got(1, 9, number=2, delivery=2)
 
@@ -150,8 +150,8 @@ def test_no_message_comes_more_often_than_it_may() -> None:
     assert breaks(verdict("C5", *terms, again, got(1, 12, number=3, delivery=3)), Kind.SAFETY, "v1", "max_deliver 2")
 
 
-def test_a_stream_that_is_not_full_refuses_nothing() -> None:
-    """A refusal for too many messages is true where there can have been so many."""
+def test_max_msgs_refusal_by_a_stream_that_is_not_full_is_flagged() -> None:
+    """A refusal for too many messages is accepted only if the stream can have been full."""
     refused: list[Record] = [
         Invoked(30, "p1", 9, "S", "v9"),
         Completed(31, "p1", 9, Outcome.FAIL, error="maximum messages exceeded"),
@@ -162,8 +162,8 @@ def test_a_stream_that_is_not_full_refuses_nothing() -> None:
     assert breaks(verdict("P14", *large, *FIVE, *refused), Kind.SAFETY, "v9", "max_msgs of 6", "had at most 5")
 
 
-def test_an_id_is_forgotten_in_time() -> None:
-    """What comes with the ID of a message that is older than the window is no duplicate."""
+def test_duplicate_ack_after_the_window_is_flagged() -> None:
+    """A publish with the ID of a message that is older than the duplicate window is not a duplicate."""
     terms = created("S", terms=StreamTerms(duplicate_window=SECOND))
     first = acked(1, 1, 0, 1, message_id="a")
 
@@ -172,8 +172,8 @@ def test_an_id_is_forgotten_in_time() -> None:
     assert breaks(verdict("P6", *terms, *first, *late), Kind.SAFETY, "as a duplicate", "window of publish a")
 
 
-def test_interest_keeps_nothing_that_no_consumer_wanted() -> None:
-    """What was published before the first consumer, or past its filter, is not stored."""
+def test_interest_stream_keeping_an_unwanted_message_is_flagged() -> None:
+    """A message from before the first consumer, or outside its filter, must not be stored."""
     stream = created("S", terms=StreamTerms(retention="interest"))
     consumer = created(CONSUMER, at=5, terms=ConsumerTerms(filter_subject="b"))
     last = published(9, 6, 30, subject="b")
@@ -183,8 +183,8 @@ def test_interest_keeps_nothing_that_no_consumer_wanted() -> None:
     assert breaks(early, Kind.SAFETY, "v1", "n1 held it", "no consumer of S was interested")
 
 
-def test_a_leader_that_was_overtaken_answers_from_the_past() -> None:
-    """It does so as well when the server that has overtaken it is down: what it tells is as old as its leadership."""
+def test_replaced_leader_may_report_stale_consumer_info() -> None:
+    """A replaced leader's info may be as old as its leadership, even if its successor is down."""
     begun = [*created(CONSUMER, terms=ConsumerTerms()), led(2, "n1", 1, group="G/S-1"), got(1, 5, number=1)]
     late = [*done(1, 7), ConsumerInfoSeen(11, "i1", CONSUMER, 10, "n1", 1, 1, 0, 0, 1)]
     overtaken = [led(6, "n2", 2, group="G/S-1"), Marked(9, Mark.POWER_FAILED, "n2")]
@@ -193,16 +193,16 @@ def test_a_leader_that_was_overtaken_answers_from_the_past() -> None:
     assert verdict("C12", *begun, overtaken[0], *late[:2], overtaken[1], late[2]).ok
 
 
-def test_no_delivery_is_expected_where_no_client_asks() -> None:
-    """A client whose last pull was filled is at work on that, and what came later can wait for its next pull."""
+def test_no_delivery_is_required_without_a_waiting_pull() -> None:
+    """A client whose last pull was filled is still working, so later messages can wait for its next pull."""
     begun = [*created(CONSUMER), *acked(1, 1, 0, 1), *acked(2, 2, 2, 3), got(1, 5, pull=1), *quiet(10, 60 * SECOND)]
 
     assert verdict("C4", *begun, Pulled(4, "c1", CONSUMER, 1, 1)).ok
     assert breaks(verdict("C4", *begun, Pulled(4, "c1", CONSUMER, 1, 2)), Kind.LIVENESS, "v2", "never delivered")
 
 
-def test_what_was_tried_twice_may_be_there_twice() -> None:
-    """A publish whose first answer was lost for longer than IDs are remembered counts once for each attempt."""
+def test_retried_publish_may_count_twice_in_num_pending() -> None:
+    """A publish whose first ack was lost for longer than the duplicate window counts once for each attempt."""
     begun = [*created(CONSUMER), *published(1, 1, 5), Invoked(7, "p1", 2, "S", "v2")]
     reported = ConsumerInfoSeen(20, "i1", CONSUMER, 15, "n1", 1, 1, 1, 2)
 
@@ -212,8 +212,8 @@ def test_what_was_tried_twice_may_be_there_twice() -> None:
     )
 
 
-def test_by_clocks_that_differ_no_conversation_is_judged() -> None:
-    """Messages go by their age, and are found by their time: where clocks were wrong, otherwise than it is written."""
+def test_vector_failures_are_ignored_after_clock_faults() -> None:
+    """Expiry and lookups by time depend on clocks, so a vector may get other responses if the clocks were wrong."""
     wrong = Marked(1, Mark.STRUCK, "n1", detail="clock drifts by 200000 ppm")
     reported = VectorPlayed(90 * SECOND, "x1", "STR-LIM-010/1", 80 * SECOND, "", "steps[5]", "0", "1")
 

@@ -1,4 +1,4 @@
-"""What simulated runs have found, each told again as the shortest story."""
+"""Regression tests for bugs that simulated runs have found, each reduced to a minimal sequence of events."""
 
 from __future__ import annotations
 
@@ -57,10 +57,10 @@ from tests.support.raft_net import NAMES, Net
 
 
 @pytest.mark.req("CLU-REC-001")
-def test_a_deposed_leader_heals_from_a_leader_whose_log_begins_amid_its_own_entries() -> None:
-    """A server that holds uncommitted entries where its new leader's log has been compacted gets the snapshot.
+def test_deposed_leader_catches_up_when_its_conflict_is_compacted() -> None:
+    """A server with uncommitted entries in the range that its new leader has compacted gets the snapshot.
 
-    Found by ``raft_group`` with seed 1325: leader and follower agreed for ever that they did not agree.
+    Found by ``raft_group`` with seed 1325: the leader and the follower looped for ever on the log mismatch.
     """
     net = Net()
     first, second = net.elect("a"), NAMES[1]
@@ -82,7 +82,7 @@ def test_a_deposed_leader_heals_from_a_leader_whose_log_begins_amid_its_own_entr
 
 
 def lead_without_a(net: Net, name: ServerId) -> None:
-    """Let ``name`` be elected while ``a`` hears nothing."""
+    """Elect ``name`` while ``a`` is unreachable."""
     net.now += 10 * SECOND
     net.rafts[name].advance(net.now)
     net.take(name)
@@ -90,10 +90,10 @@ def lead_without_a(net: Net, name: ServerId) -> None:
     assert net.rafts[name].role is Role.LEADER
 
 
-def test_members_that_change_twice_in_one_turn_are_no_second_truth() -> None:
-    """From three voters to one by way of two, all in one turn, is judged as the two steps that it was.
+def test_two_membership_changes_in_one_turn_are_checked_separately() -> None:
+    """A change from three voters to two and then to one, within one turn, is checked as two steps.
 
-    Found by ``chaos`` with seed 1003: the witness saw three voters and then one, whose majorities need not meet.
+    Found by ``chaos`` with seed 1003: the observer saw three voters and then one, whose majorities need not overlap.
     """
     faults = (
         Reshape(12_000, 5_349, ("n1",)),
@@ -106,11 +106,11 @@ def test_members_that_change_twice_in_one_turn_are_no_second_truth() -> None:
     assert [finding for v in outcome.result.verdicts if v.property_id == "R9" for finding in v.findings] == []
 
 
-def test_members_of_an_older_change_did_not_count_again() -> None:
-    """A new leader counts by its own last members; those before them have had their time.
+def test_observer_does_not_reuse_an_outdated_membership() -> None:
+    """A new leader commits with the latest membership in its own log, and earlier memberships no longer count.
 
-    Found by ``chaos`` with seed 10783: the old leader had counted by a change that was lost, so the witness looked for
-    a step between, and took one from long ago.
+    Found by ``chaos`` with seed 10783: the old leader had used a change that was lost, so the observer looked for an
+    intermediate step and took an outdated one.
     """
     net = Watched()
     net.elect("a")
@@ -132,7 +132,7 @@ def test_members_of_an_older_change_did_not_count_again() -> None:
 
 @final
 class Watched(Net):
-    """A group that the witness sees."""
+    """A group with a Raft observer."""
 
     def __init__(self, size: int = 3) -> None:
         self.history = History(World(1))
@@ -150,15 +150,15 @@ class Watched(Net):
         self.witness.look(self.seen[name], self.rafts[name])
 
     def change(self, name: str, members: str) -> None:
-        """Let the leader ask for other members."""
+        """Let the leader propose a new membership."""
         assert self.rafts[ServerId(name)].change_peers(tuple(ServerId(member) for member in members))
         self.take(ServerId(name))
 
 
-def test_a_server_that_is_asked_back_before_it_has_left_begins_anew() -> None:
-    """Who hears at once that it left a group and that it belongs to it again has no term there, and had none to keep.
+def test_server_readded_before_it_has_left_may_restart_its_term() -> None:
+    """A server that learns at once of its removal and its return has no term in the group, and need not keep one.
 
-    Found by ``chaos`` with seed 108, where a log became a snapshot every 40 entries.
+    Found by ``chaos`` with seed 108, where the log was compacted every 40 entries.
     """
     faults = (StepDown(12_000, 500, 5_000), Partition(15_000, 5_000, ("n2",)), Reshape(15_500, 3_000, ("n1",)))
     outcome = run(SCENARIOS["chaos"], 2, Plan(21_500, 24_500, faults))
@@ -166,10 +166,10 @@ def test_a_server_that_is_asked_back_before_it_has_left_begins_anew() -> None:
     assert [finding for v in outcome.result.verdicts if v.property_id == "R6" for finding in v.findings] == []
 
 
-def test_a_server_that_starts_again_still_has_its_log() -> None:
-    """What followers stored counts for a commit also while they start and have not opened their groups yet.
+def test_restarting_follower_still_counts_as_a_durable_copy() -> None:
+    """A follower's stored entries count towards a commit even while it is starting and has not opened its groups.
 
-    Found by ``chaos`` with seed 6: the witness took them for servers that had left the group, with their logs.
+    Found by ``chaos`` with seed 6: the observer took such followers for servers that had left and dropped their logs.
     """
     faults = (
         SlowDisk(12_000, 5_329, "leader", 1_979),
@@ -186,10 +186,10 @@ def test_a_server_that_starts_again_still_has_its_log() -> None:
     assert [finding for v in outcome.result.verdicts if v.property_id == "R8" for finding in v.findings] == []
 
 
-def test_a_deposed_leader_may_learn_of_a_commit_when_most_copies_have_gone() -> None:
-    """Who is told late of copies commits what the next leader has committed, and whose keepers have left since.
+def test_deposed_leader_may_commit_after_most_voters_have_left() -> None:
+    """Delayed acks let a deposed leader commit an entry that its successor committed and whose holders have left.
 
-    Found by ``chaos_of_five`` with seed 501540: the witness looked for a majority of the members of before.
+    Found by ``chaos_of_five`` with seed 501540: the observer looked for a majority of the former members.
     """
     net = Watched(5)
     net.elect("a")
@@ -218,9 +218,9 @@ def test_a_deposed_leader_may_learn_of_a_commit_when_most_copies_have_gone() -> 
 @pytest.mark.parametrize("servers", [1, 3])
 @pytest.mark.parametrize(("born", "later"), [(0, 10), (10, 0)])
 def test_messages_keep_their_sequences_when_first_seq_is_changed(servers: int, born: int, later: int) -> None:
-    """On a replica that comes later, and for a server that reads its log again.
+    """Sequences stay the same on a replica that is added later, and on a server that replays its log.
 
-    Found by ``scripts``: such a one began where the configuration of the day said, and numbered all messages anew.
+    Found by ``scripts``: such a server started at the current ``first_seq`` and renumbered all messages.
     """
     clients = (
         AddStream(0, replicas=1, config={"first_seq": born}),
@@ -234,8 +234,8 @@ def test_messages_keep_their_sequences_when_first_seq_is_changed(servers: int, b
     assert [finding for verdict in outcome.result.verdicts for finding in verdict.findings] == []
 
 
-def test_a_clock_that_is_set_ahead_may_end_a_pause() -> None:
-    """The judge had held the deliveries against the core."""
+def test_clock_jump_may_end_a_consumer_pause_early() -> None:
+    """The checker used to report the resulting deliveries as a bug in the core."""
     clients = (
         AddStream(0, replicas=1),
         AddConsumer(0),
@@ -248,8 +248,8 @@ def test_a_clock_that_is_set_ahead_may_end_a_pause() -> None:
     assert run(SCENARIOS["fuzz"], 1, plan).result.kind is Kind.OK
 
 
-def test_a_request_that_a_server_without_jetstream_refuses_may_be_done_by_another() -> None:
-    """So a message that is gone then is not lost."""
+def test_delete_refused_by_a_server_without_jetstream_may_still_apply() -> None:
+    """Another server may carry out the request, so the deleted message does not count as lost."""
     clients = AddStream(1_200), Publish(0, "p1", 5, 10), DeleteMessages(2_500, 2)
     sleeping = [Quota(2_000, 1_000, 0, off=(server,)) for server in ("n1", "n2", "n3")]
 
@@ -258,8 +258,8 @@ def test_a_request_that_a_server_without_jetstream_refuses_may_be_done_by_anothe
         assert run(SCENARIOS["fuzz"], 1, plan).result.kind is Kind.OK
 
 
-def test_a_failure_whose_cause_was_never_raised_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Such a cause has no place; the run had ended with an error of its own."""
+def test_exception_with_an_unraised_cause_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A cause that was never raised has no traceback, which used to crash the simulator itself."""
 
     def fail(*_arguments: object) -> None:
         raise ValueError("the core is broken") from KeyError()
@@ -271,10 +271,10 @@ def test_a_failure_whose_cause_was_never_raised_is_told(monkeypatch: pytest.Monk
     assert "the core is broken" in outcome.result.verdicts[0].findings[0]
 
 
-def test_a_snapshot_may_take_the_place_of_a_longer_log() -> None:
-    """What a deposed leader had synced behind the snapshot's index counts as a copy no more.
+def test_snapshot_may_replace_a_longer_log() -> None:
+    """Entries that a deposed leader had synced after the snapshot's index no longer count as copies.
 
-    Found by ``raft_fuzz``: the witness looked for a checksum behind the end of the new log.
+    Found by ``raft_fuzz``: the observer looked for a checksum past the end of the new log.
     """
     faults = (
         Partition(3_902, 6, ("n1", "n2", "n3"), heard=True),
@@ -291,11 +291,11 @@ def test_a_snapshot_may_take_the_place_of_a_longer_log() -> None:
     assert run(SCENARIOS["raft_fuzz"], 3_923_002_265, plan).result.kind is Kind.OK
 
 
-def test_a_deletion_that_two_leaders_get_may_be_told_that_nothing_is_there(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The leader that was cut off carries it out when it is back, and the next one answers (CLU-PUB-005).
+def test_delete_reaching_two_leaders_may_succeed_but_report_not_found(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The partitioned leader applies the deletion when it returns, and the next leader responds (CLU-PUB-005).
 
-    Found by ``fuzz``: M1 and W2 took the refusal to mean that the consumer was still there. The plan needs a
-    leadership transfer that starts immediately, as it does in a cluster with a server of refjs 0.2.0.
+    Found by ``fuzz``: M1 and W2 took the refusal to mean that the consumer was still there. The plan needs a leadership
+    transfer that starts immediately, as it does in a cluster with a server of refjs 0.2.0.
     """
     monkeypatch.setattr("refjs.cluster.handover.Handovers._all_understand", lambda _self, _servers: False)
     clients = (
@@ -321,6 +321,6 @@ FOUND = sorted(Path(__file__).with_name("found").glob("*.yaml"))
 
 
 @pytest.mark.parametrize("path", FOUND, ids=lambda path: path.stem)
-def test_what_an_exploration_objected_to_holds(path: Path) -> None:
-    """Each plan is the small one of an objection; its first line says what was wrong, with the core or a judge."""
+def test_plans_that_once_failed_in_exploration_now_pass(path: Path) -> None:
+    """Each plan is a shrunk failure. Its first line says what was wrong with the core or with a checker."""
     assert follow(load_plan(path)).result.kind in {Kind.OK, Kind.ALLOWED_LOSS}

@@ -30,7 +30,7 @@ from tests.sim.histories import CONSUMER, SECOND, acked, created, quiet, request
 HEALED: Final = quiet(10, 200 * SECOND)
 
 
-def test_the_old_stream_configuration_is_allowed_until_the_update_is_confirmed() -> None:
+def test_old_stream_config_is_allowed_until_the_update_is_confirmed() -> None:
     """M4 allows either configuration while a client retries the update, and only the new one afterwards."""
 
     def judged(at: int, replicas: int) -> bool:
@@ -45,7 +45,7 @@ def test_the_old_stream_configuration_is_allowed_until_the_update_is_confirmed()
     assert [judged(51 * SECOND, replicas) for replicas in (1, 3, 5)] == [False, False, True]
 
 
-def test_the_old_consumer_configuration_is_allowed_until_the_update_is_confirmed() -> None:
+def test_old_consumer_config_is_allowed_until_the_update_is_confirmed() -> None:
     """M4 treats a late consumer update like a late stream update."""
 
     def judged(at: int, most: int) -> bool:

@@ -1,4 +1,4 @@
-"""The linear-time judge of appends against a search over all orders."""
+"""The linear-time checker of appends agrees with a search over all orders."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ from sim.histories.records import Outcome
 from sim.world.world import NEVER
 
 Model = tuple[int, tuple[tuple[str, int], ...]]
-"""A stream as the search sees it: the last sequence, and the sequence stored for each message ID."""
+"""The search's model of a stream: the last sequence, and the sequence stored for each message ID."""
 
 
 def explained(publishes: list[Publish]) -> bool:
-    """Search, by brute force, an order of the publishes that a stream with deduplication could have answered so."""
+    """Return whether some order of the publishes gives these acks on a stream with deduplication, by brute force."""
     targets = {p.message_id: p.seq for p in publishes if p.outcome is Outcome.OK}
 
     def search(model: Model, left: tuple[int, ...]) -> bool:
@@ -70,14 +70,14 @@ def publishes(draw: st.DrawFn) -> list[Publish]:
 
 @settings(max_examples=1500, deadline=None)
 @given(publishes())
-def test_the_fast_judge_agrees_with_the_search(history: list[Publish]) -> None:
-    """The walk by sequence accepts a history exactly when some order of its appends explains it."""
+def test_fast_checker_agrees_with_brute_force_search(history: list[Publish]) -> None:
+    """The scan by sequence accepts a history exactly when some order of its appends explains it."""
     expected = explained(history)
     event(f"linearizable: {expected}")
 
     assert linearizable(Evidence(publishes={"S": history})).ok is expected
 
 
-def test_an_open_publish_never_completes() -> None:
-    """A publish that nobody saw end constrains nothing that comes after it."""
+def test_unfinished_publish_has_no_completion_time() -> None:
+    """A publish whose end was never seen puts no constraint on later operations."""
     assert Publish("p", "v", 0).completed == NEVER

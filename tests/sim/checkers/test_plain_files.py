@@ -45,7 +45,9 @@ def _count_found(files: dict[str, bytes]) -> int:
 
 
 @_KEYS
-def test_a_message_that_was_only_removed_is_reported(monkeypatch: pytest.MonkeyPatch, keys: Keyring) -> None:
+def test_no_erase_delete_leaves_a_payload_that_the_checker_finds(
+    monkeypatch: pytest.MonkeyPatch, keys: Keyring
+) -> None:
     """A search of the raw bytes misses the message, the checker finds it, and a secure delete passes."""
     server, disk = _fill_standalone(monkeypatch, keys)
     ask(connect(server), "STREAM.MSG.DELETE.S", {"seq": 1, "no_erase": True})
@@ -59,7 +61,9 @@ def test_a_message_that_was_only_removed_is_reported(monkeypatch: pytest.MonkeyP
 
 
 @_KEYS
-def test_every_payload_and_checkpoint_of_a_stream_is_revealed(monkeypatch: pytest.MonkeyPatch, keys: Keyring) -> None:
+def test_checker_decodes_every_payload_and_checkpoint_of_a_stream(
+    monkeypatch: pytest.MonkeyPatch, keys: Keyring
+) -> None:
     """Compressed segments, the open segment, the metadata log and temporary copies of them are all readable."""
     files = _read_files(_fill_standalone(monkeypatch, keys)[1])
     plain = read_plain({f"{name}.tmp": data for name, data in files.items()}, keys)
@@ -68,7 +72,7 @@ def test_every_payload_and_checkpoint_of_a_stream_is_revealed(monkeypatch: pytes
 
 
 @_KEYS
-def test_every_payload_of_a_replica_is_revealed(keys: Keyring) -> None:
+def test_checker_decodes_every_payload_of_a_replica(keys: Keyring) -> None:
     """Raft logs are readable, also after they have become compressed segments."""
     net = cluster(keys=keys, compact_entries=50)
     client = net.connect("n1")
@@ -80,7 +84,7 @@ def test_every_payload_of_a_replica_is_revealed(keys: Keyring) -> None:
     assert _count_found(read_plain(files, keys)) == len(_PAYLOADS)
 
 
-def test_a_torn_or_damaged_compressed_file_is_revealed(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_checker_decodes_a_torn_or_damaged_compressed_file(monkeypatch: pytest.MonkeyPatch) -> None:
     """The intact beginning of a block is decompressed, although the file has no table and the block no end."""
     files = _read_files(_fill_standalone(monkeypatch, NoKeys())[1])
     name = min(name for name in files if name.endswith(".segz"))

@@ -1,4 +1,4 @@
-"""States are compared field by field: what differs is recorded, and nothing else."""
+"""The auditor compares states field by field, and records only the differences."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ CONSUMER = ConsumerConfig(ack_policy=AckPolicy.EXPLICIT, ack_wait=SECOND, max_de
 
 
 def replica(deliveries: int) -> Replica:
-    """Return a stream of one message, with a consumer that has delivered it so many times, and is to do it again."""
+    """Return a stream with one message that its consumer has delivered ``deliveries`` times and must redeliver."""
     made = Replica(StreamConfig(name="S", subjects=["s"]), 0, DEFAULT)
     made.apply(CreateConsumer("c", encode_config(CONSUMER), 0))
     made.apply(Publish(b"s", 0, b"", 0))
@@ -36,8 +36,8 @@ def replica(deliveries: int) -> Replica:
     return made
 
 
-def test_equal_states_leave_no_record() -> None:
-    """Two servers that have come as far, and their snapshots, are the same."""
+def test_equal_replica_states_record_no_difference() -> None:
+    """Two servers at the same log index, and their snapshots, have equal states."""
     history = History()
     auditor = Auditor(history)
     auditor.look("n1", "g", 5, replica(2))
@@ -46,8 +46,8 @@ def test_equal_states_leave_no_record() -> None:
     assert history.records == []
 
 
-def test_servers_that_have_come_as_far_are_compared() -> None:
-    """Each field that differs is told; what a server has at another index is another matter."""
+def test_replicas_are_compared_only_at_the_same_log_index() -> None:
+    """Each differing field is recorded. States at different indexes are not compared."""
     history = History()
     auditor = Auditor(history)
     auditor.look("n1", "g", 5, replica(2))
@@ -67,8 +67,8 @@ def test_servers_that_have_come_as_far_are_compared() -> None:
         ("consumer.timestamp = timestamp", "time of c"),
     ],
 )
-def test_what_a_snapshot_does_not_bring_back_is_found(left_out: str, field: str) -> None:
-    """A field that the core forgets to write, or to read, is missing on no server yet."""
+def test_field_missing_from_a_snapshot_is_detected(left_out: str, field: str) -> None:
+    """A field that the core fails to write or read is detected before any server has lost it."""
     fault = next(each for each in mutants_of("refjs.consumer.snapshot") if each.before == left_out)
     history = History()
     with applied(fault):
@@ -98,7 +98,7 @@ class Member:
             self.replica.apply(entry)
 
     def serve(self, *entries: ConsumerEntry) -> list[str]:
-        """Apply entries of the consumer, and return the fields that the log has otherwise, after any of them."""
+        """Apply consumer entries, and return the fields that differ from the log's state after any of them."""
         for entry in entries:
             self.apply(ForConsumer("c", entry))
             self.auditor.follow("n1", self.group, self.index, self.replica)
@@ -115,8 +115,8 @@ WORK = (
 )
 
 
-def test_a_consumer_is_what_its_log_makes_of_it() -> None:
-    """Deliveries, answers and redeliveries are followed by the rules alone."""
+def test_consumer_state_matches_an_independent_replay_of_its_log() -> None:
+    """The auditor derives deliveries, acks and redeliveries from the rules alone, and agrees with the consumer."""
     assert Member().serve(*WORK) == []
 
 
@@ -129,15 +129,15 @@ def test_a_consumer_is_what_its_log_makes_of_it() -> None:
         ("entry.timestamp + self.ack_wait(self.deliveries.get(entry.seq, 1))", "ack wait of message 3 of c"),
     ],
 )
-def test_a_fault_that_all_servers_have_is_found(before: str, field: str) -> None:
-    """Where the core does otherwise than the rules say, its log betrays it, though no server differs from another."""
+def test_bug_shared_by_all_replicas_is_detected_from_the_log(before: str, field: str) -> None:
+    """If the core breaks a rule, the replay of its log shows it, although no server differs from another."""
     member = Member()
     with applied(next(each for each in mutants_of("refjs.consumer.consumer") if each.before == before)):
         assert field in member.serve(*WORK)
 
 
-def test_a_confirmed_acknowledgement_stands_in_the_log() -> None:
-    """What was confirmed to a client and never committed is told at the end."""
+def test_confirmed_ack_missing_from_the_log_is_detected() -> None:
+    """An ack that was confirmed to a client but never committed is reported at the end."""
     member = Member("$G/S-1")
     for seq in (2, 3):
         member.history.add(AckConfirmed(1, "w", "S/c", seq))
@@ -148,8 +148,8 @@ def test_a_confirmed_acknowledgement_stands_in_the_log() -> None:
     assert [each.seq for each in member.history.of(Unlogged)] == [3]
 
 
-def test_a_log_that_is_not_on_the_disk_is_found() -> None:
-    """What a server would find if it started now is what it has, long before it starts again."""
+def test_log_not_written_to_disk_is_detected() -> None:
+    """The auditor compares a server's log with what a restart would restore, long before the server restarts."""
     scenario = scenario_named("power_cuts")
     faults = [each for each in mutants_of("refjs.raft.durable_state") if each.function == "DiskStore.append"]
     with applied(next(each for each in faults if each.after == "pass")):
@@ -159,8 +159,8 @@ def test_a_log_that_is_not_on_the_disk_is_found() -> None:
     assert "a restart from its disk restored ()" in found.findings[0]
 
 
-def test_a_state_that_a_start_would_not_bring_back_is_found() -> None:
-    """The state that the log begins with, and the entries behind it, make up what the server has."""
+def test_state_that_a_restart_would_not_restore_is_detected() -> None:
+    """The snapshot on disk and the entries after it must add up to the server's state in memory."""
     scenario = scenario_named("power_cuts")
     plan = generate_plan(scenario, 1)
     assert plan.setup is not None

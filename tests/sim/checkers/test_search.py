@@ -1,4 +1,4 @@
-"""The search for a linearization, by examples, and against the judges that read the order off the sequences."""
+"""The search for a linearization, tested by examples and against the checkers that take the order from sequences."""
 
 from __future__ import annotations
 
@@ -29,24 +29,24 @@ def got(seq: int, span: Span, *, asked: int = 0) -> Read:
     return Read(Reading(span[0], "r", 1, "S", subject, asked), Outcome.OK, span[1], seq, value)
 
 
-def test_the_search_finds_the_order() -> None:
+def test_search_linearizes_overlapping_operations() -> None:
     """Overlapping operations are put into the one order that explains their answers."""
     operations = [read("late", (0, 9), (1, "v1")), write("put", "v1", (2, 5), 1), read("early", (0, 9), (ABSENT, ""))]
 
     assert linearization(operations, (ABSENT, "")) == ["early", "put", "late"]
 
 
-def test_a_stale_read_has_no_place() -> None:
+def test_stale_read_is_not_linearizable() -> None:
     """A read that begins after a put has ended, and does not find it, cannot be explained."""
     assert linearization([write("put", "v1", (0, 1), 1), read("get", (2, 3), (ABSENT, ""))], (ABSENT, "")) is None
 
 
 @settings(max_examples=400, deadline=None)
 @given(st.lists(st.tuples(SPANS, st.booleans()), max_size=4), st.lists(st.tuples(st.integers(0, 4), SPANS), max_size=4))
-def test_the_judges_of_a_bucket_agree_with_the_search(
+def test_kv_checkers_agree_with_the_linearizability_search(
     puts: list[tuple[Span, bool]], gets: list[tuple[int, Span]]
 ) -> None:
-    """Puts, some of them on a condition, and gets are in order by the judges exactly when some order explains them."""
+    """The checkers accept puts, conditional puts and gets exactly when some order explains them."""
     writes = [put(seq, span, seq - 1 if exact else None) for seq, (span, exact) in enumerate(puts, start=1)]
     if len(writes) > 2 and writes[1].expects is not None:
         writes[1].expects = 0  # a condition that was not met
@@ -63,8 +63,10 @@ def test_the_judges_of_a_bucket_agree_with_the_search(
 
 @settings(max_examples=400, deadline=None)
 @given(st.lists(SPANS, max_size=4), st.lists(st.tuples(st.integers(1, 4), st.booleans(), SPANS), max_size=4))
-def test_the_judge_of_a_stream_agrees_with_the_search(spans: list[Span], gets: list[tuple[int, bool, Span]]) -> None:
-    """Appends and reads of single messages are in order by the judge exactly when some order explains them."""
+def test_stream_checker_agrees_with_the_linearizability_search(
+    spans: list[Span], gets: list[tuple[int, bool, Span]]
+) -> None:
+    """The checker accepts appends and reads of single messages exactly when some order explains them."""
     writes = [put(seq, span) for seq, span in enumerate(spans, start=1)]
     reads = [got(seq if found else 0, span, asked=seq) for seq, found, span in gets if seq <= len(writes)]
     operations = [append(p.value, p.value, (p.invoked, p.completed), p.seq) for p in writes]

@@ -1,4 +1,4 @@
-"""A leader is held to the votes that were told to it in its term."""
+"""A leader is checked against the votes that it received in its term."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from sim.mutants.operators import mutants_of
 from sim.mutants.patch import applied
 
 
-def test_a_leader_without_a_quorum_is_objected_to_though_no_other_one_leads() -> None:
-    """A candidate that counts wrongly is told at once, where two leaders of one term would take luck."""
+def test_leader_elected_without_a_quorum_is_flagged() -> None:
+    """A candidate that miscounts its votes is flagged at once, whereas two leaders in one term would take luck."""
     hasty = next(
         each
         for each in mutants_of("refjs.raft.election")

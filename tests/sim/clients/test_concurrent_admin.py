@@ -1,4 +1,4 @@
-"""Administrators who get in each other's way, damaged files, new keys, and accounts that lose JetStream for a while."""
+"""Concurrent administrators, damaged files, key rotation, and accounts that temporarily lose JetStream."""
 
 from __future__ import annotations
 
@@ -38,21 +38,21 @@ def findings(outcome: Run) -> list[str]:
 
 
 def busy(servers: int, *faults: Fault, more: tuple[Action, ...] = ()) -> Plan:
-    """Return a plan in which a stream is published to and worked on."""
+    """Return a plan in which clients publish to a stream and consume from it."""
     clients = AddStream(1_200, replicas=servers), AddConsumer(1_200), Publish(0, "p1", 40, 50), Pull(0, "c1")
     return Plan(5_000, 13_000, faults, (*clients, *more), Setup(servers, quicker=8, snapshot_entries=10))
 
 
-def test_what_meddling_has_left_works() -> None:
-    """It is tried once the servers have had time for all that they were told."""
+def test_streams_still_work_after_concurrent_admin_requests() -> None:
+    """The streams are tested once the servers have had time to process all requests."""
     outcome = run(SCENARIOS["concurrent_admin"], 1, MEDDLING)
 
     assert findings(outcome) == []
     assert [talk.vector for talk in outcome.history.of(VectorPlayed)] == ["meddling", "what meddling has left"]
 
 
-def test_streams_that_share_a_subject_are_objected_to(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Where no server looks whether subjects overlap, some meddler ends with two streams that have the same."""
+def test_streams_with_overlapping_subjects_are_flagged(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Without the server's overlap check, some administrator ends up with two streams on the same subject."""
     monkeypatch.setattr(AccountStreams, "overlaps", lambda *_arguments: False)
     alone = Setup(1, quicker=8)
     plans = (Plan(1, 30_000, (), (Meddle(0, "x1", 50, 10_000, 20, wishes),), alone) for wishes in range(100))
@@ -69,15 +69,17 @@ def test_streams_that_share_a_subject_are_objected_to(monkeypatch: pytest.Monkey
         ("refjs.jetstream.api.account_api._count", "of the account|bytes in"),
     ],
 )
-def test_what_is_told_after_meddling_must_be_true(function: str, words: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    """An advisory that is missing is objected to, and so are figures of the account that do not add up."""
+def test_missing_advisory_or_wrong_account_usage_is_flagged(
+    function: str, words: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """A missing advisory is flagged, and so are account statistics that do not add up."""
     monkeypatch.setattr(function, lambda *_arguments: None)
 
     assert re.search(words, findings(run(SCENARIOS["concurrent_admin"], 1, MEDDLING))[0])
 
 
-def test_a_deleted_stream_that_stays_in_memory_is_objected_to(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The finding says who still refers to it."""
+def test_deleted_stream_that_stays_in_memory_is_flagged(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The finding names the object that still refers to the stream."""
     monkeypatch.setattr(StreamHost, "discard", lambda host: host.engine.shutdown_hooks.append(lambda _conn: bool(host)))
 
     found = findings(run(SCENARIOS["concurrent_admin"], 1, MEDDLING))
@@ -87,10 +89,10 @@ def test_a_deleted_stream_that_stays_in_memory_is_objected_to(monkeypatch: pytes
 
 @pytest.mark.parametrize("servers", [1, 3])
 @pytest.mark.parametrize("compressed", [False, True])
-def test_a_backup_comes_back_damaged_and_whole(
+def test_broken_backup_checksum_or_decompression_is_flagged(
     servers: int, monkeypatch: pytest.MonkeyPatch, *, compressed: bool
 ) -> None:
-    """A server that looks at no checksum, or reads a copy wrongly, is objected to."""
+    """Restores of damaged and intact backups pass, unless the server ignores checksums or decompresses wrongly."""
     plan = busy(servers, more=(Backup(9_000, "x1", compressed=compressed, damaged=6),))
     plan = replace_struct(plan, end_ms=20_000)
 
@@ -101,15 +103,15 @@ def test_a_backup_comes_back_damaged_and_whole(
 
 @given(st.lists(st.tuples(st.binary(max_size=70), st.sampled_from((1, 2, 9, 300))), max_size=6), st.integers(0, 99))
 @example([(b"ab", 40_000), (b"cdef", 1), (b"a", 70_000), (b"cdef", 1)], 0)
-def test_both_readings_of_the_format_of_backups_agree(pieces: list[tuple[bytes, int]], seed: int) -> None:
-    """What the simulator compresses the core reads."""
+def test_core_decompresses_the_simulators_s2_blocks(pieces: list[tuple[bytes, int]], seed: int) -> None:
+    """The core reads what the simulator compresses."""
     data = b"".join(text * times for text, times in pieces)
 
     assert s2.S2Reader().feed(s2_blocks.compressed(s2.MARK + s2.block(data), Rng(seed))) == data
 
 
-def test_a_server_that_cannot_start_on_a_full_disk_is_started_when_there_is_room() -> None:
-    """That is no failure of the core."""
+def test_failed_start_on_a_full_disk_is_retried_without_a_violation() -> None:
+    """A server that cannot start on a full disk is started when there is space. That is not a bug in the core."""
     meddling = Meddle(1_200, "x1", 50, 10_200, 3, wishes=361707028)
     plan = Plan(5_000, 30_000, (DiskFull(2_000, 2_000, "n1"), Kill(2_500, 100, "n1")), (meddling,), Setup(1))
 
@@ -118,8 +120,8 @@ def test_a_server_that_cannot_start_on_a_full_disk_is_started_when_there_is_room
 
 @pytest.mark.parametrize("servers", [1, 3])
 @pytest.mark.parametrize("writes", [0, 3, 9])
-def test_nothing_is_lost_to_a_new_key(servers: int, writes: int) -> None:
-    """Nor where the power fails while the store is written anew; no file shows a message afterwards."""
+def test_key_rotation_loses_nothing_even_with_a_power_failure(servers: int, writes: int) -> None:
+    """Nothing is lost, even if the power fails while the store is rewritten. No file has a plaintext message."""
     clusters: list[Cluster] = []
 
     def deploy(world: World, network: Network, history: History, setup: Setup, actions: tuple[Action, ...]) -> Cluster:
@@ -136,8 +138,8 @@ def test_nothing_is_lost_to_a_new_key(servers: int, writes: int) -> None:
     assert not any(b"p1-1" in data for host in clusters[0].hosts for data in host.disk.files("").values())
 
 
-def test_a_simulated_key_opens_only_what_it_has_sealed_at_that_place() -> None:
-    """So a core that takes the wrong key or the wrong place is found out."""
+def test_simulated_cipher_rejects_a_wrong_key_or_position() -> None:
+    """The simulated cipher detects a core that uses the wrong key or the wrong position."""
     keys = Keys()
     keys.renew()
     keys.renew()
@@ -153,13 +155,13 @@ def test_a_simulated_key_opens_only_what_it_has_sealed_at_that_place() -> None:
 
 
 @pytest.mark.parametrize("off", [("n1",), ("n1", "n2", "n3")])
-def test_streams_outlive_a_time_without_jetstream(off: tuple[str, ...]) -> None:
-    """They sleep on the servers where the account has none, and have everything afterwards."""
+def test_streams_survive_jetstream_being_disabled_for_a_while(off: tuple[str, ...]) -> None:
+    """Streams are dormant on servers where the account has no JetStream, and have all their messages afterwards."""
     assert findings(run(SCENARIOS["fuzz"], 1, busy(3, Quota(2_000, 1_500, 0, off=off)))) == []
 
 
-def test_a_burst_that_leaves_together_is_stored_as_a_row(monkeypatch: pytest.MonkeyPatch) -> None:
-    """That is the way that most messages take in a busy server, and no other client leads there."""
+def test_burst_sent_in_one_write_is_stored_as_one_batch(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Most messages take this path in a busy server, and no other simulated client exercises it."""
     rows: list[int] = []
     append = StreamLog._append_row
 
@@ -175,8 +177,8 @@ def test_a_burst_that_leaves_together_is_stored_as_a_row(monkeypatch: pytest.Mon
 
 
 @pytest.mark.parametrize("policy", ["explicit", "all"])
-def test_a_client_gives_a_message_back_again_and_again(policy: str) -> None:
-    """Also to a consumer that is changed meanwhile, or for which one answer stands for all before."""
+def test_repeated_naks_cause_repeated_redeliveries(policy: str) -> None:
+    """Each nak causes a redelivery, even if the consumer is updated meanwhile or has the ack policy ``all``."""
     clients = (
         AddStream(0, replicas=1),
         AddConsumer(0, config={"ack_wait": SECOND, "ack_policy": policy}),
@@ -194,8 +196,8 @@ def test_a_client_gives_a_message_back_again_and_again(policy: str) -> None:
     ]
 
 
-def test_a_lone_server_that_answers_before_it_has_synced_is_objected_to(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Though its power never fails."""
+def test_standalone_server_acking_before_sync_is_flagged(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The early ack is flagged although the power never fails."""
     monkeypatch.setattr("sim.world.disk.SimDisk.sync_now", lambda _disk: None)
 
     outcome = run(SCENARIOS["fuzz"], 1, busy(1))
@@ -205,6 +207,6 @@ def test_a_lone_server_that_answers_before_it_has_synced_is_objected_to(monkeypa
 
 
 @pytest.mark.parametrize("seed", range(4))
-def test_servers_go_on_with_damaged_files(seed: int) -> None:
-    """Whatever is lost, none of them fails, and nothing is made up."""
+def test_servers_survive_damaged_files_without_inventing_data(seed: int) -> None:
+    """Whatever is lost, no server fails and no message is invented."""
     assert findings(run(SCENARIOS["corruption"], seed)) == []

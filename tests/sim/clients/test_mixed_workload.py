@@ -1,4 +1,4 @@
-"""Clients as they are in the field: each answer that a message can get, and each order of an administrator."""
+"""Realistic clients: every kind of acknowledgement, and every request of an administrator."""
 
 from __future__ import annotations
 
@@ -67,8 +67,8 @@ def day() -> Run:
     return run(SCENARIOS["mixed_workload"], 1, Plan(15_000, 45_000, clients=CLIENTS))
 
 
-def test_all_answers_are_given_and_heard() -> None:
-    """Messages are done, given back, terminated and worked on, and what is forgotten comes again."""
+def test_workload_uses_ack_nak_term_and_progress() -> None:
+    """Messages are acked, nakked, terminated and marked as in progress, and ignored messages are redelivered."""
     history = day().history
 
     assert day().result.verdicts
@@ -79,8 +79,8 @@ def test_all_answers_are_given_and_heard() -> None:
     assert {settled.consumer for settled in history.of(AckConfirmed)} == {"ORDERS/worker", "ORDERS/pushed"}
 
 
-def test_an_order_is_given_once() -> None:
-    """What an administrator asks for is granted or refused, and then it is over."""
+def test_admin_deletes_end_in_success_or_refusal() -> None:
+    """Each request of an administrator succeeds or is refused, and is not repeated."""
     history = day().history
     ended = {record.operation: record.outcome for record in history.of(Completed)}
     orders = {record.seq: ended[record.operation] for record in history.of(Requested) if record.action is Action.DELETE}
@@ -88,8 +88,8 @@ def test_an_order_is_given_once() -> None:
     assert orders == {2: Outcome.OK, 3: Outcome.OK, 1_000: Outcome.FAIL}
 
 
-def test_what_clients_are_told_is_recorded() -> None:
-    """In the end the stream has what the purge has left, under its new limit, and no message is still to come."""
+def test_stream_and_consumer_info_are_recorded_in_the_history() -> None:
+    """The final info shows the messages that the purge left, the new limit, and no pending messages."""
     stream = list(day().history.of(StreamInfoSeen))[-1]
     consumers = {reported.consumer: reported for reported in day().history.of(ConsumerInfoSeen)}
 
@@ -99,8 +99,8 @@ def test_what_clients_are_told_is_recorded() -> None:
     assert {reported.pending for reported in consumers.values()} == {0}
 
 
-def test_each_action_is_told_in_words() -> None:
-    """A plan says what administrators and clients do in sentences."""
+def test_each_action_has_a_readable_description() -> None:
+    """A plan describes the actions of administrators and clients in sentences."""
     reported = [describe_action(action) for action in CLIENTS[5:]]
 
     assert describe_action(CLIENTS[4]).endswith(
@@ -117,8 +117,8 @@ def test_each_action_is_told_in_words() -> None:
     ]
 
 
-def test_streams_leave_servers_and_servers_have_little_room() -> None:
-    """A server from which a stream was taken keeps it no more; without room, publishers wait until there is some."""
+def test_removed_peer_drops_the_stream_and_full_servers_delay_acks() -> None:
+    """A removed peer no longer has the stream. While storage is full, publishers retry until there is space."""
     small = Reconfigure(12_500, 20_000, ("n1", "n2", "n3", "n4"), 4_000)
     publish = Publish(0, "p1", 60, 300, padding=200)
     plan = Plan(34_000, 64_000, (small,), (AddStream(0), publish, RemovePeer(12_000, "n1")), Setup(servers=4))
@@ -131,8 +131,8 @@ def test_streams_leave_servers_and_servers_have_little_room() -> None:
     assert max(waits) > 5
 
 
-def test_a_bucket_has_what_its_users_wrote_last() -> None:
-    """Keys are put, updated, deleted and purged; what a purge removed is judged as gone, what was read as recent."""
+def test_kv_workload_passes_the_purge_and_last_value_checks() -> None:
+    """Keys are put, updated, deleted and purged. Purged values must be gone, and reads must be recent."""
     bucket = AddStream(0, "KEYS", config={"allow_rollup_hdrs": True, "max_msgs_per_subject": 5})
     users = KeyValue(0, "k1", 25, 100, stream="KEYS"), KeyValue(0, "k2", 25, 100, stream="KEYS")
     done = run(SCENARIOS["maintenance"], 1, Plan(12_000, 42_000, clients=(bucket, *users)))
@@ -144,8 +144,8 @@ def test_a_bucket_has_what_its_users_wrote_last() -> None:
     assert checked["P15"].examined > 30
 
 
-def test_what_an_administrator_deletes_is_gone_and_may_be_created_anew() -> None:
-    """A purge leaves what its sequence says, a deleted consumer is on no server, and a new stream begins at 1."""
+def test_purges_deletes_and_stream_recreation_take_effect() -> None:
+    """A purge stops at its sequence, a deleted consumer is on no server, and a recreated stream starts at 1."""
     clients = (
         AddStream(0),
         AddStream(0, "OTHER"),
@@ -174,8 +174,8 @@ def test_what_an_administrator_deletes_is_gone_and_may_be_created_anew() -> None
     ]
 
 
-def test_a_message_comes_again_within_its_window_and_after_it() -> None:
-    """What is published once more after a part of the duplicate window is a duplicate, and later it is new."""
+def test_resent_message_is_a_duplicate_only_within_the_window() -> None:
+    """A message that is published again is a duplicate within the duplicate window, and is new after it."""
     window: dict[str, object] = {"duplicate_window": 1_000_000_000}
     streams = AddStream(0, config=window), AddStream(0, "OTHER", config=window)
     late = Publish(0, "p1", 4, 10, again_one_in=2, again_after_ms=900)
@@ -188,8 +188,8 @@ def test_a_message_comes_again_within_its_window_and_after_it() -> None:
     assert reported == {"p1": [False, False, True, False, False, True], "p2": [False] * 6}
 
 
-def test_a_message_that_is_never_answered_is_given_up() -> None:
-    """A client that ignores a message is given it as often as its consumer may deliver it."""
+def test_ignored_message_is_delivered_max_deliver_times() -> None:
+    """A message that the client ignores is delivered as often as ``max_deliver`` allows."""
     limits: dict[str, object] = {"ack_wait": 200_000_000, "max_deliver": 3}
     clients = AddStream(0), AddConsumer(0, config=limits), Publish(0, "p1", 6, 10), Work(0, "c1", ignore_one_in=3)
     done = run(SCENARIOS["mixed_workload"], 1, Plan(15_000, 40_000, clients=clients))
@@ -199,8 +199,8 @@ def test_a_message_that_is_never_answered_is_given_up() -> None:
     assert times == {1: 1, 2: 1, 3: 3, 4: 1, 5: 1, 6: 3}
 
 
-def test_a_creation_that_was_not_answered_is_done_though_the_stream_has_changed() -> None:
-    """An administrator whose first attempt has created a stream does not wait for ever for another answer."""
+def test_retried_create_completes_although_the_stream_was_updated() -> None:
+    """An administrator whose unanswered first attempt created the stream does not wait for ever for a response."""
     faults = (
         ClockDrift(1_248, 51, "n2", 239_686),
         RollingRestart(3_667, 548, ("n1", "n2", "n3"), 62, power=True),

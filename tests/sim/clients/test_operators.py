@@ -1,4 +1,4 @@
-"""Operators replace machines, move streams and change limits: as plans say, and judges see what goes wrong."""
+"""Simulated operators replace machines, move streams and change limits, and checkers detect what goes wrong."""
 
 from __future__ import annotations
 
@@ -53,14 +53,14 @@ def planned(*faults: Fault, clients: tuple[Action, ...] = CLIENTS, servers: int 
 
 
 def borne(plan: Plan) -> Run:
-    """Run a plan to which no judge may object."""
+    """Run a plan that must pass every checker."""
     done = run(SCENARIOS["fuzz"], 1, plan)
     assert [verdict for verdict in done.result.verdicts if not verdict.ok] == []
     return done
 
 
 def keepers(done: Run) -> list[str]:
-    """Return the servers that hold the stream in the end, which are those that it is placed on."""
+    """Return the servers that hold the stream at the end, which must be those to which it is assigned."""
     (placed,) = done.history.of(Placed)
     assert sorted(node.server for node in collect(done.history).observed["ORDERS"]) == sorted(placed.servers)
     return sorted(placed.servers)
@@ -72,8 +72,8 @@ def marked(done: Run, mark: Mark) -> list[str]:
 
 @pytest.mark.req("CLU-MET-007")
 @pytest.mark.parametrize(("lasting_ms", "remove_ms"), [(6_000, 0), (0, 6_000), (99_000, 99_000)])
-def test_a_machine_is_replaced_under_a_new_name(lasting_ms: int, remove_ms: int) -> None:
-    """Whether the old one is removed first, or the new one joins first, or both wait for the heal."""
+def test_replacement_server_takes_over_the_dead_servers_replica(lasting_ms: int, remove_ms: int) -> None:
+    """The replacement works if the old server is removed first, if the new one joins first, or at the heal."""
     done = borne(planned(Replace(3_000, lasting_ms, "n1", remove_ms)))
 
     assert keepers(done) == ["n2", "n3", "n4"]
@@ -81,8 +81,8 @@ def test_a_machine_is_replaced_under_a_new_name(lasting_ms: int, remove_ms: int)
 
 
 @pytest.mark.req("CLU-CHG-007", "CLU-MET-007")
-def test_all_machines_are_replaced_as_planned() -> None:
-    """No server of the beginning is left, and a stream of one replica has lost nothing on its way."""
+def test_r1_stream_survives_decommissioning_every_server() -> None:
+    """None of the original servers remains, and a stream with one replica has lost nothing."""
     old = tuple(Decommission(2_000 + 6_000 * number, 9_000, f"n{number + 1}") for number in range(3))
     done = borne(
         replace(planned(*old, clients=(AddStream(BEGIN_MS, replicas=1), *CLIENTS[1:])), heal_ms=24_000, end_ms=37_000)
@@ -94,8 +94,8 @@ def test_all_machines_are_replaced_as_planned() -> None:
 
 @pytest.mark.req("CLU-MET-010")
 @pytest.mark.parametrize("servers", [3, 5])
-def test_a_stream_goes_on_when_most_of_its_machines_have_died(servers: int) -> None:
-    """The one that is left has everything; of three servers it is let decide on the metadata alone, too."""
+def test_stream_survives_permanent_loss_of_two_of_three_replicas(servers: int) -> None:
+    """The remaining replica has all messages. In a cluster of three, the metadata group also needs a rescue."""
     plan = planned(Replace(3_000, 3_000, "n1"), Replace(3_000, 3_000, "n2"), servers=servers)
     done = borne(replace(plan, heal_ms=20_000, end_ms=35_000))
 
@@ -103,16 +103,16 @@ def test_a_stream_goes_on_when_most_of_its_machines_have_died(servers: int) -> N
     assert any(each.detail.startswith("rescued") for each in done.history.of(Marked)) == (servers == 3)
 
 
-def test_a_server_that_cannot_be_emptied_in_time_stays() -> None:
-    """The new one is cut off, and the operator stops nothing that is needed."""
+def test_server_that_cannot_be_evacuated_in_time_is_kept() -> None:
+    """The new server is partitioned, and the operator does not stop a server that is still needed."""
     done = borne(planned(Decommission(3_000, 6_000, "n1"), Partition(3_001, 7_000, ("n4",))))
 
     assert marked(done, Mark.GONE) == []
     assert keepers(done) == ["n1", "n2", "n3"]
 
 
-def test_faults_strike_the_servers_that_there_are() -> None:
-    """A new server is struck from when it has joined, and one that is gone is started by nothing."""
+def test_faults_apply_only_to_current_cluster_members() -> None:
+    """Faults affect a new server only after it has joined, and never restart a server that is gone."""
     early, late = Kill(2_000, 100, "n4"), Kill(8_000, 100, "n4")
     done = borne(planned(early, Kill(2_500, 2_000, "n1"), Replace(3_000, 1_000, "n1"), late, Kill(9_000, 100, "n1")))
 
@@ -122,8 +122,8 @@ def test_faults_strike_the_servers_that_there_are() -> None:
 
 @pytest.mark.req("CLU-CHG-009", "CLU-CHG-004")
 @pytest.mark.parametrize(("cancel", "kept"), [(False, ["n2", "n3", "n4"]), (True, ["n1", "n2", "n3"])])
-def test_a_stream_moves_to_a_server_that_has_joined(*, cancel: bool, kept: list[str]) -> None:
-    """That one is down for a while, so that there is time to take the move back."""
+def test_stream_moves_to_a_new_server_unless_cancelled(*, cancel: bool, kept: list[str]) -> None:
+    """The new server is down for a while, which leaves time to cancel the move."""
     done = borne(planned(Grow(2_000, 0), Kill(7_000, 2_000, "n4"), Move(7_100, 500, target="n1", cancel=cancel)))
 
     assert keepers(done) == kept
@@ -132,8 +132,8 @@ def test_a_stream_moves_to_a_server_that_has_joined(*, cancel: bool, kept: list[
 
 @pytest.mark.req("CLU-MET-006", "CLU-CHG-006")
 @pytest.mark.parametrize(("stream", "consumer"), [("", ""), ("ORDERS", ""), ("ORDERS", "worker")])
-def test_leaders_hand_over_to_whom_the_operator_names(stream: str, consumer: str) -> None:
-    """Of the metadata, or of a stream with its consumers."""
+def test_stepdown_transfers_leadership_to_the_named_server(stream: str, consumer: str) -> None:
+    """The transfer works for the metadata group, and for a stream with its consumers."""
     done = borne(planned(*(HandOver(1_000 * at, 0, stream, consumer, f"n{at - 2}") for at in (3, 4, 5))))
     led = [each for each in done.history.of(Marked) if each.mark is Mark.LED and (each.group == META) != bool(stream)]
 
@@ -141,8 +141,8 @@ def test_leaders_hand_over_to_whom_the_operator_names(stream: str, consumer: str
 
 
 @pytest.mark.req("CLU-PLC-001", "CLU-CHG-003")
-def test_a_stream_goes_where_its_tags_are() -> None:
-    """Some servers have them from the beginning, and one gets them by a restart."""
+def test_stream_moves_to_servers_with_its_placement_tags() -> None:
+    """Some servers have the tags from the start, and one gets them through a restart."""
     plan = planned(
         Reconfigure(2_000, 99_000, ("n3",), 0, tags=("ssd",)),
         clients=(*CLIENTS, Update(7_000, {"placement": {"tags": ["ssd"]}})),
@@ -155,8 +155,8 @@ def test_a_stream_goes_where_its_tags_are() -> None:
     assert terms.tags == ("ssd",)
 
 
-def test_a_new_server_that_takes_no_streams_at_first_gets_them_later() -> None:
-    """The stream does with two replicas for as long as the only other server has the tag that keeps streams away."""
+def test_new_server_gets_streams_once_its_no_jetstream_tag_is_removed() -> None:
+    """The stream has only two replicas while the only other server has the tag ``!jetstream``."""
     cordoned = Reconfigure(3_100, 7_000, ("n4",), 0, 50, tags=("!jetstream",))
 
     assert keepers(borne(planned(Replace(3_000, 0, "n1", 4_000), cordoned))) == ["n2", "n3", "n4"]
@@ -165,8 +165,8 @@ def test_a_new_server_that_takes_no_streams_at_first_gets_them_later() -> None:
 @pytest.mark.req("CFG-JS-003")
 @pytest.mark.parametrize("servers", [1, 3])
 @pytest.mark.parametrize("restart", [False, True])
-def test_an_account_that_is_full_refuses_until_there_is_room(servers: int, *, restart: bool) -> None:
-    """A purge makes room for a while, and the end of the limit for good; what was refused is not stored."""
+def test_full_account_refuses_publishes_until_there_is_room(servers: int, *, restart: bool) -> None:
+    """A purge makes room for a while, and lifting the limit does so for good. Refused messages are not stored."""
     clients = (AddStream(BEGIN_MS, replicas=servers), Publish(0, "p1", 100, 150, padding=100), Purge(6_000, keep=1))
     done = borne(planned(Quota(3_000, 7_000, 1_500 * servers, restart=restart), clients=clients, servers=servers))
     publishes = collect(done.history).publishes["ORDERS"]
@@ -178,7 +178,7 @@ def test_an_account_that_is_full_refuses_until_there_is_room(servers: int, *, re
     assert [outcomes(*span) for span in spans] == [{Outcome.FAIL}, {Outcome.OK}, {Outcome.FAIL}, {Outcome.OK}]
 
 
-def test_stories_and_pictures_know_who_came_and_went() -> None:
+def test_narrative_and_timeline_show_replaced_servers() -> None:
     """A new server has a lane in which it is down until it joins."""
     done = borne(planned(Replace(3_000, 2_000, "n1", 4_000)))
     story = " ".join(narrate(done.history, done.result))
@@ -200,14 +200,14 @@ def test_stories_and_pictures_know_who_came_and_went() -> None:
         ("raft_group", Plan(10, 20, (Replace(1, 1),)), "needs a cluster"),
     ],
 )
-def test_a_plan_is_refused_that_no_operator_could_follow(scenario: str, plan: Plan, says: str) -> None:
-    """Only a cluster of whole servers takes another in, and there are no more names than servers that may come."""
+def test_impossible_operator_plan_is_refused(scenario: str, plan: Plan, says: str) -> None:
+    """Only a cluster of full servers can add a server, and a plan may name only servers that exist or will join."""
     with pytest.raises(BadPlanError, match=says):
         run(SCENARIOS[scenario], 1, plan)
 
 
-def test_a_machine_that_dies_for_good_counts_as_a_lost_disk() -> None:
-    """One that was emptied before takes no stream with it, and any number may go like that."""
+def test_permanently_lost_machine_counts_as_a_lost_disk() -> None:
+    """An evacuated server takes no stream with it, so any number of servers may be decommissioned."""
     single = (AddStream(BEGIN_MS, replicas=1),)
     planned_ones = Decommission(1, 1, "n1"), Decommission(2, 1, "n2")
     plans = (
@@ -221,8 +221,8 @@ def test_a_machine_that_dies_for_good_counts_as_a_lost_disk() -> None:
     assert [survivable(plan, Setup()).survivable for plan in plans] == [True, False, False, True, False]
 
 
-def test_anything_draws_all_that_operators_do() -> None:
-    """Each kind comes up in a few hundred plans, and so do tags, and faults of servers that have joined."""
+def test_plan_generator_draws_every_operator_action() -> None:
+    """A few hundred plans include each kind of action, placement tags, and faults on servers that joined later."""
     plans = [generate(Rng(seed)) for seed in range(400)]
     faults = [fault for plan in plans for fault in plan.faults]
     actions = [action for plan in plans for action in plan.clients or ()]
@@ -240,8 +240,8 @@ def test_anything_draws_all_that_operators_do() -> None:
     ("name", "judge"), [("a removed server keeps its streams", "L5"), ("a new server gets no stream", "M3")]
 )
 @pytest.mark.long
-def test_a_replacement_that_goes_wrong_is_objected_to(name: str, judge: str) -> None:
-    """A stream that counts on a server that is gone, or does without the new one, is found."""
+def test_bug_in_server_replacement_is_flagged(name: str, judge: str) -> None:
+    """A stream that still relies on a removed server, or that is not placed on the new one, is detected."""
     mutant = next(each for each in load() if each.name == name)
     done = attempt(mutant, 1, replace(planned(Replace(3_000, 6_000, "n1", 0)), end_ms=40_000))
 

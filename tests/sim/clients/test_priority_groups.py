@@ -1,4 +1,4 @@
-"""Clients that share a consumer by its priority group: the first of them is served, the others help out."""
+"""Clients share a consumer through a priority group. The first is served, and the others stand by."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from sim.plans.actions import Action, AddConsumer, AddStream, Publish, Pull
 
 
 @pytest.mark.parametrize("policy", ["overflow", "pinned_client", "prioritized"])
-def test_one_client_is_served_while_it_can(policy: str) -> None:
-    """As long as the first client asks in time, it is given every message."""
+def test_only_one_client_is_served_while_it_keeps_pulling(policy: str) -> None:
+    """As long as the first client pulls in time, it gets every message."""
     group: dict[str, object] = {"priority_policy": policy, "priority_groups": ["g"]}
     clients: tuple[Action, ...] = (
         AddStream(0, "S", 1),

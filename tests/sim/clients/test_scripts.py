@@ -1,4 +1,4 @@
-"""Clients that play the oracle's scripts: replicas and restarts change no answer, or a judge sees it."""
+"""Clients that run conformance traces: a checker flags any response that replication or a restart changes."""
 
 from __future__ import annotations
 
@@ -43,8 +43,8 @@ def left_out(module: str, statement: str) -> Mutant:
 
 
 @pytest.mark.parametrize("servers", [1, 3])
-def test_servers_that_are_killed_between_requests_answer_as_one_that_is_not(servers: int) -> None:
-    """Each script is played, all servers are killed twice in it, and no judge objects."""
+def test_kills_between_requests_do_not_change_responses(servers: int) -> None:
+    """Each script runs while all servers are killed twice, and no checker reports a violation."""
     done = played(servers, ACKS, "streams/requests/delete-99/full/memory", restarts=2)
 
     talks = [*done.history.of(VectorPlayed)]
@@ -57,16 +57,16 @@ def test_servers_that_are_killed_between_requests_answer_as_one_that_is_not(serv
 @pytest.mark.parametrize(
     ("ending", "mark", "each"), [(Ending.POWER, Mark.POWER_FAILED, 3), (Ending.LOST_DISK, Mark.WIPED, 1)]
 )
-def test_neither_a_loss_of_power_nor_one_of_a_disk_changes_an_answer(ending: Ending, mark: Mark, each: int) -> None:
-    """All three servers lose their power between two requests, or one of them its disk."""
+def test_power_failure_or_disk_loss_does_not_change_responses(ending: Ending, mark: Mark, each: int) -> None:
+    """Between two requests, all three servers lose power or one of them loses its disk."""
     done = played(3, ACKS, restarts=2, ending=ending)
 
     assert done.result.kind == "ok"
     assert sum(one.mark is mark for one in done.history.of(Marked)) == 2 * each
 
 
-def test_a_plan_is_shrunk_to_the_script_that_goes_wrong() -> None:
-    """Here the first, for all of them tell when the last message came."""
+def test_plan_is_shrunk_to_the_failing_script() -> None:
+    """The first script remains, because all of them report the time of the last message."""
     scripts = ACKS, "streams/requests/delete-99/full/memory", WAITING
     with applied(left_out("refjs.stream.store", "self.last_ts = message.ts")):
         small, action = shrunk(played(1, *scripts))
@@ -77,16 +77,16 @@ def test_a_plan_is_shrunk_to_the_script_that_goes_wrong() -> None:
     assert run(SCENARIOS["traces"], small.seed, small.plan).result.kind == "ok"
 
 
-def test_what_only_a_restart_shows_is_found() -> None:
-    """Deliveries that are read back wrongly change no answer, until the server is killed."""
+def test_bug_visible_only_after_a_restart_is_found() -> None:
+    """A bug in decoding deliveries changes no response until the server is killed."""
     fault = next(each for each in mutants_of("refjs.consumer.entries") if each.before.startswith("return Deliver"))
     with applied(fault):
         assert not findings(played(1, ACKS))
         assert played(1, ACKS, restarts=20).result.kind == "safety"
 
 
-def test_a_reference_that_goes_wrong_does_not_take_the_judge_along() -> None:
-    """Where the simulated server and the reference have the same fault, what was recorded tells it."""
+def test_bug_shared_with_the_reference_is_caught_by_recordings() -> None:
+    """If the simulated server and the reference have the same bug, the recorded responses reveal it."""
     with applied(left_out("refjs.stream.store", "self.last_ts = message.ts")):
         (finding,) = findings(played(1, "streams/requests/delete-99/full/memory"))
 
@@ -104,7 +104,7 @@ def shrunk(failing: Run) -> tuple[Run, Play]:
     return last.best, action
 
 
-def test_steps_and_restarts_are_removed_from_a_script() -> None:
+def test_shrinking_removes_needless_steps_and_restarts() -> None:
     """Only the steps and the restart that the wrong response needs remain, and the plan passes without the bug."""
     forgetting = Patch("refjs.replica.stream_log", function="StreamLog._replay", append=FORGET_THE_TIME)
     with applied(locate(forgetting)):
@@ -127,7 +127,7 @@ def test_an_exception_names_the_request_and_the_assertion() -> None:
 
 
 @pytest.mark.parametrize("every", [pytest.param(401, marks=pytest.mark.long), pytest.param(7, marks=pytest.mark.slow)])
-def test_any_steps_of_a_script_pass_without_a_bug(every: int) -> None:
+def test_any_subset_of_a_scripts_steps_passes_on_a_correct_server(every: int) -> None:
     """The recorded responses are compared only as far as the omitted steps cannot have changed them."""
     rng, failed = Rng(every), list[str]()
     for script in all_recorded()[::every]:
@@ -149,7 +149,7 @@ def test_steps_that_do_not_exist_are_refused(scripts: tuple[str, ...], steps: tu
 
 
 def test_no_server_is_killed_while_a_pull_waits() -> None:
-    """It would be forgotten, and rightly so."""
+    """A restart would legitimately drop the waiting pull request."""
     (script,) = named(WAITING)
     steps = script.trace.steps
     pull = next(n for n, step in enumerate(steps) if isinstance(step, Request) and ".MSG.NEXT." in step.subject)
@@ -172,24 +172,24 @@ def test_no_server_is_killed_after_it_has_refused_a_subscription() -> None:
     assert 5 not in safe_restart_points(trace, play_here(trace))
 
 
-def test_a_name_that_no_script_has_is_refused() -> None:
-    """The sentence says what names look like."""
+def test_unknown_script_name_is_refused() -> None:
+    """The error says what script names look like."""
     with pytest.raises(BadPlanError, match="no script matches 'stream/limit'"):
         played(1, "stream/limit")
 
 
 @pytest.mark.parametrize("seed", range(4))
 @pytest.mark.long
-def test_drawn_scripts_go_as_with_one_server(seed: int) -> None:
-    """The scenario plays what it has drawn, and judges it."""
+def test_random_scripts_get_the_responses_of_a_single_server(seed: int) -> None:
+    """The scenario runs the scripts that it has drawn, and checks their responses."""
     done = run(SCENARIOS["traces"], seed)
 
     assert done.result.kind == "ok"
     assert next(verdict for verdict in done.result.verdicts if verdict.property_id == "M5").examined >= 5
 
 
-def test_a_last_heartbeat_may_have_come_after_the_end() -> None:
-    """A cluster is listened to a little longer, and a heartbeat does not say when it came; one amid messages counts."""
+def test_extra_heartbeat_is_ignored_only_at_the_end() -> None:
+    """A cluster is observed a little longer, and heartbeats have no time. An extra one between messages counts."""
     beat, first, second = {"headers": "NATS/1.0 100 Idle Heartbeat"}, {"at": "@10"}, {"at": "@20"}
 
     assert up_to(50, {"sub": [first, beat]}, {"sub": [first]}) == {"sub": [first]}

@@ -1,4 +1,4 @@
-"""Clients whose messages ask for more than to be stored: each gets what it asks for."""
+"""Clients that use TTLs, counters, fast batches, schedules and republishing get the behaviour that they ask for."""
 
 from __future__ import annotations
 
@@ -20,8 +20,8 @@ CLIENTS = (
 )  # fmt: skip
 
 
-def test_messages_go_by_themselves_are_counted_and_come_by_a_schedule() -> None:
-    """A lone server has in the end what the headers of its messages asked for."""
+def test_ttl_counter_batch_and_schedule_publishes_take_effect() -> None:
+    """A standalone server ends with the contents that the message headers asked for."""
     done = run(SCENARIOS["fuzz"], 1, Plan(5_000, 12_000, (), CLIENTS, Setup(servers=1)))
     held = {record.stream: [value for _, value in record.messages] for record in done.history.of(Observed)}
     said = {record.client: record.said for record in done.history.of(VectorPlayed)}
@@ -34,15 +34,15 @@ def test_messages_go_by_themselves_are_counted_and_come_by_a_schedule() -> None:
     assert len(set(said.values())) == len(CLIENTS)
 
 
-def test_senders_are_told_in_words() -> None:
-    """A plan says what such a client has and what it asks for."""
+def test_sender_description_names_its_config_and_headers() -> None:
+    """The description of a sender gives its stream's configuration and its headers."""
     assert describe_action(CLIENTS[1]) == (
         "s2 sends 10 messages to its own stream SUMS (allow_msg_counter True) with the headers Nats-Incr"
     )
 
 
-def test_a_lone_server_copies_streams() -> None:
-    """What a mirror holds on a lone server is a copy, and not published by no client."""
+def test_mirror_on_a_standalone_server_passes_the_checkers() -> None:
+    """A mirror's messages on a standalone server count as copies, and not as messages that no client published."""
     clients = AddStream(0, "S", 1), AddStream(0, "TWIN", 1, mirror="S"), Publish(0, "p1", 5, 20, stream="S")
     done = run(SCENARIOS["fuzz"], 1, Plan(5_000, 12_000, (), clients, Setup(servers=1)))
     held = {record.stream: [seq for seq, _ in record.messages] for record in done.history.of(Observed)}

@@ -1,4 +1,4 @@
-"""A client's connection, as the client sees it."""
+"""A simulated client's connection."""
 
 from __future__ import annotations
 
@@ -12,23 +12,23 @@ from sim.world.world import World
 
 
 class Wire:
-    """A connection to a server that says what tests want."""
+    """A fake connection to a server, whose output the test controls."""
 
     server = "n1"
 
     def send(self, data: bytes) -> None:
-        """Take what the client says."""
+        """Discard what the client sends."""
 
     def hang_up(self) -> None:
-        """End."""
+        """Do nothing, because there is no socket to close."""
 
     def dial(self, caller: Caller, server: str) -> Line:
-        """Be the connection that the client opens."""
+        """Return this object as the client's connection."""
         return self
 
 
-def test_a_second_answer_is_recorded_while_nothing_befalls_the_servers() -> None:
-    """The client takes the first one; after a fault, another server may not know of it."""
+def test_second_response_is_recorded_only_before_any_fault() -> None:
+    """The client takes the first response. After a fault, another server may legitimately respond again."""
     world, wire, answers = World(1), Wire(), list[Answer]()
     history = History(world)
     session = Application(world, wire, history, ("n1",)).session("c", lambda: None)

@@ -1,4 +1,4 @@
-"""The simulator plays trace files and random traces, and its judge reports what it compared and injected."""
+"""The simulator runs trace files and random traces, and its checker reports what it compared and injected."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def test_a_saved_run_of_a_trace_file_replays_without_the_file(tmp_path: Path, se
 
 
 @pytest.mark.parametrize(("content", "says"), [(None, "cannot be read"), ('{"end": 1}', "is not a valid trace")])
-def test_a_bad_trace_file_gets_one_sentence(
+def test_bad_trace_file_error_names_the_file(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], content: str | None, says: str
 ) -> None:
     """The command line and a plan both name the file, which a plan looks for in its own folder."""
@@ -88,7 +88,7 @@ def test_the_verdict_names_the_fault_that_happened(ending: Ending, fault: str) -
     assert len(verdict.judged.steps) == len(trace.steps)
 
 
-def test_a_request_about_peers_is_left_out_on_a_cluster() -> None:
+def test_stepdown_request_is_not_compared_on_a_cluster() -> None:
     """The other steps are compared, although two accounts have a stream of the same name."""
     builder = TraceBuilder()
     builder.restart(setup=Setup(accounts=(Account(name="A"), Account(name="B"))))

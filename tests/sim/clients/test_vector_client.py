@@ -1,4 +1,4 @@
-"""Clients that hold conversations of the conformance corpus with simulated servers."""
+"""Clients that run conformance vectors against simulated servers."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ from sim.world.setup import Setup
 
 
 def talked(servers: int, *actions: Action, end_ms: int = 40_000) -> Run:
-    """Let clients act on calm servers."""
+    """Run the clients' actions without faults."""
     plan = Plan(1, end_ms, (), actions, Setup(servers=servers, quicker=8))
     return run(SCENARIOS["vectors"], 1, plan)
 
 
 @pytest.mark.parametrize("servers", [1, 3])
-def test_servers_answer_as_the_corpus_has_it(servers: int) -> None:
-    """A lone server is restarted, too; of a cluster, what others would go on with is left out."""
+def test_simulated_servers_pass_the_vectors(servers: int) -> None:
+    """A standalone server is also restarted. On a cluster, vectors that restart the server are skipped."""
     played = talked(servers, Converse(5_000, "x1", ("STR-DUP-001/1", "recovery/counter*")))
 
     talks = [*played.history.of(VectorPlayed)]
@@ -34,8 +34,8 @@ def test_servers_answer_as_the_corpus_has_it(servers: int) -> None:
     assert (len(talks) > 1) == bool(killed) == (servers == 1)
 
 
-def test_another_answer_is_objected_to() -> None:
-    """A server that knows no duplicates leaves the text where it should have told of one."""
+def test_wrong_response_to_a_vector_is_flagged() -> None:
+    """A server without deduplication fails the vector at the step that expects a duplicate."""
     fault = next(each for each in mutants_of("refjs.stream.duplicate_window") if each.before == "now - timestamp")
     with applied(fault):
         played = talked(1, Converse(5_000, "x1", ("STR-DUP-001/1",)))
@@ -44,8 +44,8 @@ def test_another_answer_is_objected_to() -> None:
     assert "of STR-DUP-001/1 by x1 (publish " in broken.findings[0]
 
 
-def test_conversations_follow_one_another_while_others_work() -> None:
-    """Two clients that talk take turns, and a publisher goes on beside them."""
+def test_vectors_run_one_at_a_time_alongside_other_clients() -> None:
+    """Two clients that run vectors take turns, while a publisher continues beside them."""
     talks = [Converse(5_000, name, ("STR-DUP-001/1", "STR-EXP-*")) for name in ("x1", "x2")]
     played = talked(3, AddStream(0), Publish(5_000, "p1", 50, 10), *talks)
 
@@ -55,8 +55,8 @@ def test_conversations_follow_one_another_while_others_work() -> None:
     assert played.result.kind == "ok"
 
 
-def test_a_run_ends_in_time_though_clients_talk() -> None:
-    """What there is no time for is broken off, and not judged."""
+def test_run_ends_on_time_with_vectors_still_pending() -> None:
+    """Vectors for which there is no time are aborted and not checked."""
     played = talked(1, Converse(5_000, "x1", ("streams/*",)), end_ms=11_000)
 
     assert played.simulated_ns == 11_000_000_000
@@ -64,8 +64,8 @@ def test_a_run_ends_in_time_though_clients_talk() -> None:
     assert played.result.kind == "ok"
 
 
-def test_a_backup_restores_what_was_there() -> None:
-    """The restored stream is what the first one was; a server that leaves something out is objected to."""
+def test_backup_that_omits_a_message_is_flagged() -> None:
+    """A restored stream equals the original, and a server that leaves a message out is flagged."""
     actions = AddStream(0, replicas=1), Publish(1_000, "p1", 30, 10, padding=100), Backup(6_000, "x1", consumers=True)
     intact = talked(1, *actions, end_ms=20_000)
     content = mutants_of("refjs.jetstream.backups.backup_content")

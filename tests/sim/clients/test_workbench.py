@@ -1,4 +1,4 @@
-"""The workbench answers each call at once, and time passes only when told to."""
+"""The workbench responds to each call at once, and its clock advances only on request."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ import pytest
 from sim.workbench import RefusedError, Workbench, seconds
 
 
-def test_a_message_goes_through() -> None:
-    """What is published is stored, pulled, given again when nobody acknowledges, and gone when somebody does."""
+def test_message_is_stored_pulled_redelivered_and_removed_on_ack() -> None:
+    """A published message is stored and pulled, is redelivered without an ack, and is removed after one."""
     bench = Workbench()
     bench.stream("JOBS", "jobs.*", retention="workqueue")
     bench.consumer("JOBS", "worker", ack_wait=seconds(5))
@@ -34,7 +34,7 @@ def test_a_message_goes_through() -> None:
     assert bench.state("JOBS").messages == 1
 
 
-def test_headers_count() -> None:
+def test_msg_id_header_deduplicates_within_the_window() -> None:
     """A message ID is remembered for the window."""
     bench = Workbench()
     bench.stream("S", "s", duplicate_window=seconds(10))
@@ -45,7 +45,7 @@ def test_headers_count() -> None:
 
 
 def test_a_subscription_takes_each_message_once() -> None:
-    """An inbox gives what has arrived since it was last asked."""
+    """An inbox returns the messages that have arrived since the last call."""
     bench = Workbench()
     inbox = bench.listen("news.>")
     bench.send(b"PUB news.a 2\r\nhi\r\n")
@@ -54,8 +54,8 @@ def test_a_subscription_takes_each_message_once() -> None:
     assert inbox.take() == []
 
 
-def test_refusals_are_raised() -> None:
-    """An error of the server, and silence, are exceptions that say why."""
+def test_api_error_and_no_responders_raise_exceptions() -> None:
+    """A server error and a missing responder each raise an exception that gives the reason."""
     bench = Workbench()
     with pytest.raises(RefusedError, match="no responders on nowhere"):
         bench.publish("nowhere")

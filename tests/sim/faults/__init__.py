@@ -1,1 +1,1 @@
-"""Tests of what befalls simulated servers."""
+"""Tests of the faults that the simulator injects."""

@@ -1,4 +1,4 @@
-"""An ambush waits for its cue, strikes whom it names as often as it says, and leaves nothing behind."""
+"""An ambush waits for its cue, hits the chosen servers the given number of times, and leaves no lasting effect."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ BAIT: dict[Cue, tuple[Fault, ...]] = {
     Cue.INSTALLS_A_SNAPSHOT: (LostDisk(3_000, 100, "n1"),),
 }
 OF_FILES = Cue.CREATES_A_FILE, Cue.REMOVES_A_FILE
-"""Raft alone writes none of its files in this way."""
+"""Raft alone never creates or removes files in this way."""
 OF_SNAPSHOTS = {
     Cue.COMPACTS_ITS_LOG,
     Cue.REPLACES_A_FILE,
@@ -63,8 +63,8 @@ def marked(outcome: Run, *marks: Mark) -> list[Marked]:
 
 
 @pytest.mark.parametrize("cue", OF_FILES)
-def test_a_lone_server_gives_the_cues_of_its_files(cue: Cue) -> None:
-    """A stream's files come and go with it."""
+def test_file_create_and_remove_trigger_a_fault_on_a_standalone_server(cue: Cue) -> None:
+    """A stream's files are created and removed together with the stream."""
     clients = AddStream(500, replicas=1), Publish(0, "p1", 3, 10), Delete(1_000)
     plan = Plan(2_000, 9_000, (Ambush(400, 1_500, cue, down_ms=10),), clients, Setup(1))
     outcome = run(SCENARIOS["fuzz"], 1, plan)
@@ -75,8 +75,8 @@ def test_a_lone_server_gives_the_cues_of_its_files(cue: Cue) -> None:
 
 @pytest.mark.parametrize("cue", [cue for cue in Cue if cue not in OF_FILES])
 @pytest.mark.long
-def test_every_cue_is_given(cue: Cue) -> None:
-    """Where servers have a reason to give it; timers and sizes are the seed's, so a few are tried."""
+def test_every_raft_event_can_trigger_a_fault(cue: Cue) -> None:
+    """Each cue fires under faults that provoke it. Timers and sizes depend on the seed, so several seeds are tried."""
     ambush, entries = Ambush(1_900, 4_000, cue, Blow.KILL, down_ms=100), 10 if cue in OF_SNAPSHOTS else 1_000
     runs = (ran(*BAIT.get(cue, ()), ambush, seed=seed, entries=entries) for seed in range(8))
     outcome = next(each for each in runs if marked(each, Mark.KILLED))
@@ -84,16 +84,16 @@ def test_every_cue_is_given(cue: Cue) -> None:
     assert outcome.result.kind is Kind.OK
 
 
-def test_without_its_cue_it_changes_nothing() -> None:
-    """No server campaigns in a calm group."""
+def test_fault_whose_trigger_never_fires_changes_nothing() -> None:
+    """No server campaigns in a group without faults."""
     calm, ambushed = ran(), ran(Ambush(2_000, 3_000, Cue.CAMPAIGNS))
 
     assert calm.history.records[1:-1] == ambushed.history.records[1:-1]
 
 
 @pytest.mark.parametrize("late_ms", [0, 7])
-def test_each_winner_is_struck_as_it_wins(late_ms: int) -> None:
-    """Twice, and then the group is left in peace."""
+def test_election_winners_are_killed_as_they_win(late_ms: int) -> None:
+    """The first two winners are killed, and later ones are not."""
     outcome = ran(Ambush(0, HEAL, Cue.WINS, down_ms=10, times=2, late_ms=late_ms))
     led, killed = marked(outcome, Mark.LED), marked(outcome, Mark.KILLED)
 
@@ -101,8 +101,8 @@ def test_each_winner_is_struck_as_it_wins(late_ms: int) -> None:
     assert [each.at for each in marked(outcome, Mark.STARTED)][-2:] == [each.at + 10 * MILLISECOND for each in killed]
 
 
-def test_cues_are_let_pass() -> None:
-    """The first leader lives until it is killed by the clock; the second one is ambushed."""
+def test_skip_option_ignores_the_first_trigger() -> None:
+    """The first leader lives until a timed kill, and the ambush hits the second one."""
     outcome = ran(Ambush(0, HEAL, Cue.WINS, Blow.PAUSE, skip=1), Kill(2_000, 100))
 
     assert [each.at for each in marked(outcome, Mark.PAUSED)] == [marked(outcome, Mark.LED)[1].at]
@@ -121,8 +121,10 @@ def test_cues_are_let_pass() -> None:
         (Blow.PAUSE, Mark.PAUSED),
     ],
 )
-def test_the_blow_falls_on_its_victims(blow: Blow, mark: Mark, victim: Victim, others: int, itself: int) -> None:
-    """And it is over at the heal, however long it was to last."""
+def test_triggered_fault_hits_the_chosen_servers(
+    blow: Blow, mark: Mark, victim: Victim, others: int, itself: int
+) -> None:
+    """The fault hits exactly its victims, and ends at the heal whatever its duration."""
     outcome = ran(Ambush(0, 60_000, Cue.WINS, blow, victim, down_ms=60_000))
     winner, struck = marked(outcome, Mark.LED)[0].server, [each.server for each in marked(outcome, mark)]
 
@@ -130,8 +132,8 @@ def test_the_blow_falls_on_its_victims(blow: Blow, mark: Mark, victim: Victim, o
     assert outcome.result.kind is Kind.OK
 
 
-def test_power_fails_within_the_step_that_gave_the_cue() -> None:
-    """The write that was to replace a file is the server's last."""
+def test_power_fails_within_the_step_that_triggered_it() -> None:
+    """The write that was to replace a file is the server's last write."""
     whole = ran(Ambush(1_000, 4_000, Cue.REPLACES_A_FILE, Blow.KILL), entries=10)
     cut = ran(Ambush(1_000, 4_000, Cue.REPLACES_A_FILE, Blow.POWER_FAILURE, writes=1), entries=10)
     (killed,), (failed,) = marked(whole, Mark.KILLED), marked(cut, Mark.POWER_FAILED)
@@ -141,6 +143,6 @@ def test_power_fails_within_the_step_that_gave_the_cue() -> None:
     assert cut.result.kind is Kind.OK
 
 
-def test_members_may_be_named_in_any_order() -> None:
-    """And twice."""
+def test_reshape_accepts_members_in_any_order_and_repeated() -> None:
+    """The members of a reshape may be listed in any order, and more than once."""
     assert ran(Reshape(2_000, 2_000, ("n3", "n1", "n3"))).result.kind is Kind.OK

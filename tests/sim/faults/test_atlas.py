@@ -1,4 +1,4 @@
-"""The fault atlas knows which plans the promise covers."""
+"""The fault atlas knows which plans the durability guarantee covers."""
 
 from __future__ import annotations
 
@@ -46,16 +46,16 @@ ALL = ("n1", "n2", "n3")
         (1, (LostDisk(1, 1, "n1"),), False),
     ],
 )
-def test_synced_data_may_be_lost_by_a_minority(servers: int, faults: tuple[Fault, ...], covered: bool) -> None:  # noqa: FBT001 - a parameter of the test
-    """A plan is covered as long as a majority keeps what it has synced; else the atlas says who does not."""
+def test_survivable_needs_a_majority_of_intact_disks(servers: int, faults: tuple[Fault, ...], covered: bool) -> None:  # noqa: FBT001 - a parameter of the test
+    """A plan is covered if a majority keeps its synced data. Otherwise, the atlas gives a reason."""
     cover = survivable(Plan(10, 20, faults), Setup(servers=servers))
 
     assert cover.survivable is covered
     assert bool(cover.reasons) is not covered
 
 
-def test_an_only_copy_is_no_minority() -> None:
-    """With one replica any damaged disk may have lost what was acknowledged, however many servers there are.
+def test_disk_damage_to_an_r1_stream_is_an_allowed_loss() -> None:
+    """With one replica, a damaged disk may lose acknowledged messages, however many servers there are.
 
     Only the messages that the disk lost are gone.
     """
@@ -68,15 +68,15 @@ def test_an_only_copy_is_no_minority() -> None:
     assert verdict.findings[0].endswith("s, 5 acknowledged publishes of p1 are lost on every server (middle)")
 
 
-def test_the_atlas_says_why() -> None:
-    """The reason names who is damaged and what a quorum is."""
+def test_unsurvivable_plan_reason_names_servers_and_quorum() -> None:
+    """The reason names the damaged servers and the size of a quorum."""
     plan = Plan(10, 20, (LostDisk(1, 1, "n1"), BitFlips(5, 1, "n2")))
 
     assert survivable(plan, Setup()).reasons == ("n1 and n2 lose fsynced data, and the quorum is 2 of 3",)
 
 
-def test_what_a_client_has_alone_is_stored_on_disks_too() -> None:
-    """The one replica of a client's own stream is no minority either."""
+def test_senders_own_r1_stream_makes_disk_loss_unsurvivable() -> None:
+    """The single replica of a client's own stream also counts as an only copy."""
     lost = (LostDisk(1, 1, "n1"),)
     clients = AddStream(0), Send(0, "s1", 1, replicas=3)
 
@@ -85,20 +85,20 @@ def test_what_a_client_has_alone_is_stored_on_disks_too() -> None:
 
 
 BEYOND = {"silent_corruption", "corruption", "corruption_small"}
-"""The scenarios that go beyond the promise on purpose."""
+"""The scenarios that deliberately go beyond the guarantee."""
 
 
 @pytest.mark.parametrize("name", [name for name in SCENARIOS if name not in BEYOND])
-def test_scenarios_draw_what_is_covered(name: str) -> None:
-    """No scenario draws a plan under which a loss would be allowed: each loss is then a fault of the servers."""
+def test_scenarios_generate_only_survivable_plans(name: str) -> None:
+    """No scenario draws a plan that allows a loss, so every loss is a bug in the servers."""
     scenario = SCENARIOS[name]
     plans = [scenario.plan(World(seed).stream("plan"), scenario.setup.server_names) for seed in range(200)]
 
     assert [reason for plan in plans for reason in survivable(plan, plan.setup or scenario.setup).reasons] == []
 
 
-def test_a_loss_that_no_server_could_have_known_is_allowed() -> None:
-    """Where a log loses its end without a trace, runs lose messages, and each is judged an allowed loss."""
+def test_undetectable_corruption_gives_an_allowed_loss() -> None:
+    """If a log loses its tail undetectably, runs lose messages, and each loss is classed as allowed."""
     kinds = {run(SCENARIOS["silent_corruption"], seed).result.kind for seed in range(1, 7)}
 
     assert Kind.ALLOWED_LOSS in kinds

@@ -1,4 +1,4 @@
-"""Every fault does what it says, is undone when its time is over, and says in words what it is."""
+"""Every fault has its documented effect, is undone when it ends, and has a readable description."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ LOG, HARD_STATE = "raft/log", "raft/ballot.a"
 
 @dataclass
 class Stage:
-    """A Raft group under load with one plan of faults, to be looked at at any time."""
+    """A Raft group under load with a plan of faults, which can be inspected at any time."""
 
     faults: tuple[Fault, ...]
     servers: int = 3
@@ -52,27 +52,27 @@ class Stage:
         return self
 
     def seen(self, source: str, target: str, *, within: Nanos = 50 * MILLISECOND) -> bool:
-        """Tell whether a packet that is sent now arrives in time."""
+        """Return whether a packet that is sent now arrives in time."""
         arrived: list[int] = []
         self.network.send(source, target, partial(arrived.append, 1))
         self.world.run_until(self.world.now + within)
         return bool(arrived)
 
     def sees(self) -> set[str]:
-        """Return which packets between servers arrive now, as ``12`` for n1 to n2."""
+        """Return the links between servers that work now, such as ``12`` for n1 to n2."""
         names = list(self.group.servers)
         return {a[1] + b[1] for a in names for b in names if a != b and self.seen(a, b)}
 
     def marks(self, mark: Mark) -> list[str]:
-        """Return whom a mark of the history names, in order."""
+        """Return the servers that have ``mark`` in the history, in order."""
         return [record.server for record in self.history.of(Marked) if record.mark is mark]
 
 
 EVERYBODY = {"12", "13", "21", "23", "31", "32"}
 
 
-def test_each_fault_is_a_line_of_a_plan_and_a_sentence() -> None:
-    """A plan with every kind of fault comes back from its file, and no two are described alike."""
+def test_every_fault_round_trips_and_has_a_unique_description() -> None:
+    """A plan with every kind of fault survives saving and loading, and no two faults have the same description."""
     needed: dict[object, dict[str, object]] = {
         faults.RollingRestart: {"targets": ("n1", "n2")},
         faults.Swizzle: {"order": ("n1", "n2"), "back": ("n2", "n1")},
@@ -100,7 +100,7 @@ def test_each_fault_is_a_line_of_a_plan_and_a_sentence() -> None:
     ids=["whole", "hears", "heard", "bridge", "clog", "slow"],
 )
 def test_links_are_cut_and_healed(fault: Fault, during: set[str]) -> None:
-    """While a fault of the links lasts, exactly the links that it names carry nothing in time."""
+    """During a network fault, exactly the affected links deliver nothing in time."""
     stage = Stage((fault,))
 
     assert [stage.at(when).sees() for when in (BEGIN - 1000, BEGIN + 1, BEGIN + LASTING + 500)] == [
@@ -108,15 +108,15 @@ def test_links_are_cut_and_healed(fault: Fault, during: set[str]) -> None:
     ]  # fmt: skip
 
 
-def test_in_a_ring_each_server_sees_two_others() -> None:
-    """Of five servers in a ring each sees its neighbours, and no two the same majority."""
+def test_ring_partition_lets_each_server_see_only_its_neighbours() -> None:
+    """In a ring of five, each server sees its two neighbours, so no two servers see the same majority."""
     seen = Stage((faults.Ring(BEGIN, LASTING),), servers=5).at(BEGIN + 1).sees()
 
     assert seen == {"12", "21", "23", "32", "34", "43", "45", "54", "51", "15"}
 
 
 def test_a_clogged_link_loses_nothing() -> None:
-    """What is sent while a link is clogged arrives when it is free."""
+    """A packet that is sent while a link is clogged arrives when the link is free again."""
     stage, arrived = Stage((faults.Clog(BEGIN, LASTING, ("n1",)),)).at(BEGIN + 1), list[Nanos]()
     stage.network.send("n1", "n2", lambda: arrived.append(stage.world.now))
     stage.at(HEAL)
@@ -124,15 +124,15 @@ def test_a_clogged_link_loses_nothing() -> None:
     assert [when // MILLISECOND for when in arrived] == [BEGIN + LASTING + 1]
 
 
-def test_a_lame_duck_whose_grace_outlasts_the_fault_is_back_at_its_end() -> None:
-    """It is ended once, and does not stay down until the heal."""
+def test_lame_duck_with_a_long_grace_restarts_when_the_fault_ends() -> None:
+    """The server is stopped once, and does not stay down until the heal."""
     stage = Stage((faults.LameDuck(BEGIN, 1_000, "n1", grace_ms=2_000),)).at(BEGIN + 3_000)
 
     assert (stage.group.servers["n1"].life, stage.marks(Mark.KILLED)) == (ProcessState.RUNNING, ["n1"])
 
 
-def test_swizzled_servers_are_held_up_in_one_order_and_let_go_in_another() -> None:
-    """The marks show the servers clogged in turn, and free again in the other order."""
+def test_swizzle_clogs_and_releases_servers_in_different_orders() -> None:
+    """The marks show that the servers are clogged in one order and released in the other."""
     stage = Stage((faults.Swizzle(BEGIN, LASTING, ("n3", "n1", "n2"), ("n1", "n2", "n3")),)).at(HEAL)
 
     assert stage.marks(Mark.STRUCK) == ["n3", "n1", "n2"]
@@ -140,23 +140,23 @@ def test_swizzled_servers_are_held_up_in_one_order_and_let_go_in_another() -> No
     assert stage.sees() == EVERYBODY
 
 
-def test_the_heal_ends_a_swizzle_that_is_half_done() -> None:
-    """Nobody is clogged after the heal, not even who would have been next."""
+def test_heal_ends_a_partly_finished_swizzle() -> None:
+    """No server is clogged after the heal, not even one whose turn was still to come."""
     stage = Stage((faults.Swizzle(HEAL - 1000, 6_000, ("n1", "n2", "n3"), ("n1", "n2", "n3")),)).at(HEAL + 10_000)
 
     assert stage.sees() == EVERYBODY
 
 
-def test_a_slow_client_is_slow_alone() -> None:
-    """What a slow client sends takes longer, and nobody else's."""
+def test_slow_client_fault_delays_only_that_client() -> None:
+    """Only the slow client's packets take longer."""
     stage = Stage((faults.SlowClient(BEGIN, LASTING, "p1", 1_000),)).at(BEGIN + 1)
 
     assert [stage.seen(client, "n1") for client in ("p1", "p2")] == [False, True]
     assert stage.at(BEGIN + LASTING + 1).seen("p1", "n1")
 
 
-def test_who_is_paused_for_long_is_given_up() -> None:
-    """What arrives in a pause waits, unless the others have given the server up."""
+def test_paused_server_receives_packets_unless_peers_disconnect() -> None:
+    """Packets that arrive during a pause are queued, unless the other servers have given up on the paused one."""
     heard = {}
     for deaf in (False, True):
         stage = Stage((faults.Pause(BEGIN, LASTING, "n2", deaf),)).at(BEGIN + 1)
@@ -166,8 +166,8 @@ def test_who_is_paused_for_long_is_given_up() -> None:
     assert heard == {False: True, True: False}
 
 
-def test_bad_weather_passes() -> None:
-    """The weather changes for everybody, and back."""
+def test_lossy_network_settings_are_applied_and_restored() -> None:
+    """The network conditions change for all links, and are restored afterwards."""
     stage = Stage((faults.BadWeather(BEGIN, LASTING, 500_000, 100, 7),))
     calm = stage.at(BEGIN).network.weather
 
@@ -187,8 +187,8 @@ def test_bad_weather_passes() -> None:
         (faults.Truncation(BEGIN, LASTING, "n2"), ProcessState.DOWN, Mark.KILLED),
     ],
 )
-def test_a_process_ends_and_comes_back(fault: Fault, life: ProcessState, mark: Mark) -> None:
-    """While the fault lasts the server is down or paused, afterwards it runs, and the others always do."""
+def test_server_is_down_or_paused_only_during_its_fault(fault: Fault, life: ProcessState, mark: Mark) -> None:
+    """The server is down or paused during the fault and runs afterwards. The other servers keep running."""
     stage = Stage((fault,)).at(BEGIN + 1)
 
     assert [server.life for server in stage.group.hosts] == [ProcessState.RUNNING, life, ProcessState.RUNNING]
@@ -196,14 +196,14 @@ def test_a_process_ends_and_comes_back(fault: Fault, life: ProcessState, mark: M
     assert {server.life for server in stage.at(BEGIN + LASTING + 1).group.hosts} == {ProcessState.RUNNING}
 
 
-def test_a_lame_duck_that_is_mended_before_its_end_stays_up() -> None:
-    """The heal ends every fault; what was planned for later does not happen any more."""
+def test_lame_duck_interrupted_by_the_heal_stays_up() -> None:
+    """The heal ends every fault and cancels the steps that were planned for later."""
     stage = Stage((faults.LameDuck(HEAL - 100, LASTING, "n2", LASTING),)).at(HEAL + LASTING + 1)
 
     assert {server.life for server in stage.group.hosts} == {ProcessState.RUNNING}
 
 
-def test_a_rolling_restart_takes_one_after_the_other() -> None:
+def test_rolling_restart_stops_one_server_at_a_time() -> None:
     """Each server is down in its turn, for as long as the fault says."""
     stage = Stage((faults.RollingRestart(BEGIN, 6_000, ("n2", "n1", "n3"), 500),))
     down = [
@@ -214,16 +214,16 @@ def test_a_rolling_restart_takes_one_after_the_other() -> None:
     assert down == [["n2"], [], ["n1"], [], ["n3"], []]
 
 
-def test_a_rolling_restart_of_the_leader_leaves_alone_servers_that_are_all_down() -> None:
-    """Where no server is up there is no leader to restart."""
+def test_leader_restart_does_nothing_when_all_servers_are_down() -> None:
+    """If no server is up, there is no leader to restart."""
     power = faults.PowerFailure(BEGIN, LASTING, ("n1", "n2", "n3"))
     stage = Stage((power, faults.RollingRestart(BEGIN + 100, 500, (faults.LEADER,)))).at(BEGIN + 1_000)
 
     assert {server.life for server in stage.group.hosts} == {ProcessState.DOWN}
 
 
-def test_an_upgrade_replaces_one_after_the_other_and_lasts() -> None:
-    """In between the cluster is mixed; each server follows the new rules from its restart on, after the heal, too."""
+def test_upgrade_rolls_through_the_servers_and_outlasts_the_heal() -> None:
+    """The cluster is mixed meanwhile. Each server follows the new rules from its restart on, even after the heal."""
     stage = Stage((faults.Upgrade(BEGIN, 6_000, ("n2", "n3"), Release.NATS_2_15, 500),))
 
     def lazy(when: int) -> list[str]:
@@ -235,8 +235,8 @@ def test_an_upgrade_replaces_one_after_the_other_and_lasts() -> None:
     assert lazy(HEAL + 1) == ["n2", "n3"]
 
 
-def test_a_slow_process_takes_its_events_one_by_one() -> None:
-    """A server that needs 10 ms for each event takes at most a hundred in a second, and all of them in the end."""
+def test_slow_process_fault_limits_the_event_rate() -> None:
+    """A server that needs 10 ms for each event handles at most 100 a second, and is fast again after the fault."""
     stage = Stage((faults.SlowProcess(BEGIN, LASTING, "n2", 10_000),)).at(BEGIN + 1)
     server = stage.group.servers["n2"]
     before = server.steps
@@ -247,7 +247,7 @@ def test_a_slow_process_takes_its_events_one_by_one() -> None:
 
 
 def test_a_full_disk_stops_a_replica_until_it_is_restarted() -> None:
-    """Raft halts where the disk refuses, and goes on after the restart."""
+    """Raft halts when the disk refuses a write, and continues after the restart."""
     stage = Stage((faults.DiskFull(BEGIN, LASTING, "leader"),)).at(BEGIN + 2_000)
     halted = [name for name, machine in stage.group.machines.items() if machine.replica and machine.replica.raft.halted]
 
@@ -258,7 +258,7 @@ def test_a_full_disk_stops_a_replica_until_it_is_restarted() -> None:
 
 
 def test_a_slow_disk_syncs_late() -> None:
-    """While the fault lasts a sync takes as long as it says."""
+    """During the fault, a sync takes the configured time."""
     stage, done = Stage((faults.SlowDisk(BEGIN, LASTING, "n1", 700),)).at(BEGIN + 1), list[Nanos]()
     disk = stage.group.servers["n1"].disk
     disk.sync(lambda: done.append(stage.world.now))
@@ -270,7 +270,7 @@ def test_a_slow_disk_syncs_late() -> None:
 
 
 def test_a_lost_disk_is_empty() -> None:
-    """The machine that comes back has nothing, and gets everything from the others."""
+    """The machine comes back with an empty disk, and gets its log from the others."""
     stage = Stage((faults.LostDisk(BEGIN, LASTING, "n1"),)).at(BEGIN + 1)
     disk = stage.group.servers["n1"].disk
 
@@ -278,8 +278,8 @@ def test_a_lost_disk_is_empty() -> None:
     assert stage.at(HEAL).group.servers["n1"].disk.read(LOG)
 
 
-def test_damage_strikes_the_files_of_its_class_only() -> None:
-    """Flipped bits and a lost end change the logs, and leave the votes as they are."""
+def test_damage_affects_only_the_chosen_class_of_files() -> None:
+    """Bit flips and truncation change the logs and leave the vote files unchanged."""
     for fault in (faults.BitFlips(BEGIN, LASTING, "n1", bits=1), faults.Truncation(BEGIN, LASTING, "n1", bytes_max=9)):
         stage = Stage((fault,)).at(BEGIN)
         disk = stage.group.servers["n1"].disk
@@ -292,7 +292,7 @@ def test_damage_strikes_the_files_of_its_class_only() -> None:
         assert disk.read(LOG) != before[LOG]
 
 
-def test_the_last_bits_of_one_file_flip() -> None:
+def test_tail_bit_flips_change_only_the_end_of_one_vote_file() -> None:
     """The other copy of the vote, and the log, stay as they are."""
     stage = Stage((faults.BitFlips(BEGIN, LASTING, "n1", FileClass.VOTES, bits=1, last=True),)).at(BEGIN)
     disk = stage.group.servers["n1"].disk
@@ -304,8 +304,8 @@ def test_the_last_bits_of_one_file_flip() -> None:
     assert disk.read(changed)[:-64] == before[changed][:-64]
 
 
-def test_an_old_piece_comes_back_where_it_stood() -> None:
-    """What was remembered stands there again at the end of the fault, whatever was written since."""
+def test_stale_restore_puts_old_bytes_back_at_their_offset() -> None:
+    """At the end of the fault, the remembered bytes are restored, whatever was written there since."""
     stage = Stage((faults.StaleRestore(BEGIN, LASTING, "n1", FileClass.VOTES),)).at(BEGIN + 1)
     disk = stage.group.servers["n1"].disk
     old = disk.read(HARD_STATE)
@@ -316,7 +316,7 @@ def test_an_old_piece_comes_back_where_it_stood() -> None:
 
 
 def test_a_misdirected_write_leaves_a_gap_and_damages_another_place() -> None:
-    """What the drive put elsewhere reads well until the power fails; then its place is empty, another damaged."""
+    """A misdirected write reads correctly until the power fails. Then its place is empty and another is damaged."""
     stage = Stage((faults.MisdirectedWrites(BEGIN, LASTING, "n1", 1),))
     disk = stage.at(BEGIN + 1).group.servers["n1"].disk
     before = len(disk.read(LOG))
@@ -327,11 +327,11 @@ def test_a_misdirected_write_leaves_a_gap_and_damages_another_place() -> None:
 
     assert any(whole[before : before + 20])
     assert not any(left[before : before + 20])
-    assert left[:before] != whole[:before]  # with the seed of this world it hits the same file
+    assert left[:before] != whole[:before]  # With this seed, the write hits the same file.
 
 
-def test_clocks_are_set_and_run_wrong() -> None:
-    """A clock jumps and comes back, or gains time; the others stay right."""
+def test_clock_jump_and_drift_affect_only_their_server() -> None:
+    """One clock jumps and is set back, another gains time, and the third stays correct."""
     jump, drift = faults.ClockJump(BEGIN, 1_000, "n1", 5_000), faults.ClockDrift(BEGIN, 2_000, "n2", 500_000)
     stage = Stage((jump, drift)).at(BEGIN)
     ahead = {name: server.now() - stage.world.now for name, server in stage.group.servers.items()}
@@ -348,8 +348,8 @@ def test_clocks_are_set_and_run_wrong() -> None:
     assert gained() == [4.8, 1.0, 0.0]
 
 
-def test_a_leader_that_is_asked_hands_over() -> None:
-    """Somebody else leads after each request."""
+def test_stepdown_fault_changes_the_leader() -> None:
+    """A different server leads after each request."""
     stage = Stage((faults.StepDown(BEGIN, 4_000, 2_000),)).at(BEGIN)
     leaders = [stage.group.leader(), stage.at(BEGIN + 1_500).group.leader(), stage.at(HEAL).group.leader()]
 
@@ -357,8 +357,8 @@ def test_a_leader_that_is_asked_hands_over() -> None:
     assert leaders[0] != leaders[1] != leaders[2]
 
 
-def test_a_group_is_reshaped_and_back() -> None:
-    """The group is kept by those who were named, and afterwards by everybody."""
+def test_reshape_changes_the_voters_and_then_restores_them() -> None:
+    """The named servers are the only voters during the fault, and all servers are voters afterwards."""
     stage = Stage((faults.Reshape(BEGIN, 9_000, ("n2",)),))
 
     def voters(when_ms: int) -> tuple[str, ...]:
@@ -382,7 +382,7 @@ def test_a_group_is_reshaped_and_back() -> None:
         (faults.StaleRestore(BEGIN, 1_000, "n2"), faults.BitFlips(BEGIN + 500, 3_000, "n2")),
     ],
 )
-def test_a_server_is_down_until_the_last_fault_that_keeps_it_so_is_over(earlier: Fault, later: Fault) -> None:
+def test_overlapping_faults_keep_a_server_down_until_the_last_ends(earlier: Fault, later: Fault) -> None:
     """Neither of two faults starts a server that the other one still keeps down."""
     stage = Stage((earlier, later))
     lives = [stage.at(when).group.servers["n2"].life for when in (BEGIN + 501, BEGIN + 3_499, BEGIN + 3_501)]
@@ -390,8 +390,8 @@ def test_a_server_is_down_until_the_last_fault_that_keeps_it_so_is_over(earlier:
     assert lives == [ProcessState.DOWN, ProcessState.DOWN, ProcessState.RUNNING]
 
 
-def test_a_server_is_paused_until_its_last_pause_is_over() -> None:
-    """The end of a short pause within a long one lets nobody go on."""
+def test_overlapping_pauses_last_until_the_longest_ends() -> None:
+    """The end of a short pause within a long one does not resume the server."""
     stage = Stage((faults.Pause(BEGIN, 3_000, "n2"), faults.Pause(BEGIN + 500, 1_000, "n2")))
 
     assert stage.at(BEGIN + 2_999).group.servers["n2"].life is ProcessState.PAUSED
@@ -399,8 +399,8 @@ def test_a_server_is_paused_until_its_last_pause_is_over() -> None:
 
 
 @pytest.mark.parametrize("first_ends", [1_000, 3_000, 60_000], ids=["before", "after", "with the heal"])
-def test_of_overlapping_changes_the_latest_counts_that_still_lasts(first_ends: int) -> None:
-    """A clock, a disk, a processor and the weather are in the end as they were, whichever of two faults ends first."""
+def test_latest_active_fault_wins_when_settings_overlap(first_ends: int) -> None:
+    """The clock, disk, processor and network return to normal, whichever of two overlapping faults ends first."""
     second_ends = 1_500
     stage = Stage(
         (

@@ -1,4 +1,4 @@
-"""Nothing acknowledged is lost, doubled or taken back, whenever the power fails: of a lone server, and of groups."""
+"""No power failure loses, duplicates or reverts acknowledged data, on a standalone server or in a group."""
 
 from __future__ import annotations
 
@@ -30,12 +30,12 @@ FATES: Final = tuple(Fate)
 
 
 class PowerFailure(Exception):  # noqa: N818 - the name says what happened
-    """Nothing happens any more."""
+    """The power has failed, so the server stops at once."""
 
 
 @final
 class Life:
-    """One server through several power failures, and what it acknowledged in all of them."""
+    """One server that goes through several power failures, and everything that it has acknowledged."""
 
     def __init__(self, seed: int, *, sync_always: bool) -> None:
         self.rng = Rng(seed)
@@ -75,7 +75,7 @@ class Life:
         return answer
 
     def _publish(self, server: VirtualServer) -> None:
-        """Publish a few messages in one turn, and now and then let one be erased or a state be written."""
+        """Publish a few messages in one turn, and sometimes erase one, which may write a checkpoint."""
         client = server.connect()
         client.receive()
         bodies = [b"body %d" % (self.sent + number) for number in range(1 + self.rng.below(4))]
@@ -105,7 +105,7 @@ class Life:
 
 
 def live(seeds: int, *, sync_always: bool) -> None:
-    """Run as many lives, each with a few power failures."""
+    """Run one server for each seed, each with a few power failures."""
     for seed in range(seeds):
         Life(seed, sync_always=sync_always).run(4)
 
@@ -113,13 +113,13 @@ def live(seeds: int, *, sync_always: bool) -> None:
 @pytest.mark.req("CFG-JS-002", "STR-SEQ-004")
 @pytest.mark.parametrize("seeds", [25, pytest.param(500, marks=pytest.mark.slow)])
 @pytest.mark.long
-def test_what_was_acknowledged_survives_power_failures(seeds: int) -> None:
-    """Power failures at any write, torn or not, take nothing that was acknowledged under ``sync_interval: always``."""
+def test_acked_messages_survive_power_failures_with_sync_always(seeds: int) -> None:
+    """With ``sync_interval: always``, a power failure at any write, torn or not, loses no acknowledged message."""
     live(seeds, sync_always=True)
 
 
-def test_the_judge_finds_what_an_early_acknowledgement_loses() -> None:
-    """The same lives under the default policy do lose messages: the judge can tell."""
+def test_default_sync_interval_loses_acked_messages_on_power_failure() -> None:
+    """The same runs lose messages under the default policy, which shows that the check can fail."""
     with pytest.raises(AssertionError, match="was acknowledged and is"):
         live(60, sync_always=False)
 
@@ -128,8 +128,8 @@ def test_the_judge_finds_what_an_early_acknowledgement_loses() -> None:
 @pytest.mark.parametrize("seeds", [6, pytest.param(500, marks=pytest.mark.slow)])
 @pytest.mark.parametrize("name", ["standalone", "power_cuts"])
 @pytest.mark.long
-def test_power_cuts_take_nothing_back(name: str, seeds: int) -> None:
-    """Power fails in the middle of writes: no acknowledged message goes, none comes twice, ack floors never fall."""
+def test_power_cut_scenarios_violate_no_property(name: str, seeds: int) -> None:
+    """Power fails during writes. No acknowledged message is lost or duplicated, and no ack floor decreases."""
     bad = [(row.seed, row.finding) for row in campaign(name, range(seeds), jobs=1) if row.kind is not Kind.OK]
 
     assert bad == []
@@ -137,8 +137,8 @@ def test_power_cuts_take_nothing_back(name: str, seeds: int) -> None:
 
 @pytest.mark.parametrize("name", ["standalone", "power_cuts"])
 @pytest.mark.long
-def test_the_power_cuts_strike_where_it_matters(name: str) -> None:
-    """The runs see power fail with writes under way, while messages are acknowledged, delivered and tried again."""
+def test_power_cuts_interrupt_writes_and_cause_retries(name: str) -> None:
+    """In these runs, power fails with writes in flight, while messages are acknowledged, delivered and retried."""
     histories = [run(SCENARIOS[name], seed).history for seed in range(4)]
     failures = [mark for each in histories for mark in each.of(Marked) if mark.mark is Mark.POWER_FAILED]
     completed = [each for history in histories for each in history.of(Completed)]
@@ -158,8 +158,8 @@ def test_the_power_cuts_strike_where_it_matters(name: str) -> None:
         ("power_cuts", partial(JetStreamCluster, quicker=8, rules=RaftRules(ack_before_sync=True)), "R8"),
     ],
 )
-def test_power_cuts_find_acknowledgements_that_come_too_early(name: str, deploy: Deploy, found: str) -> None:
-    """The judges notice servers that acknowledge what is not durable yet."""
+def test_power_cut_scenarios_detect_acks_before_sync(name: str, deploy: Deploy, found: str) -> None:
+    """The checkers detect servers that acknowledge data before it is durable."""
     hasty = replace(SCENARIOS[name], deploy=deploy)
     violated = {v.property_id for seed in range(5) for v in run(hasty, seed).result.verdicts if not v.ok}
 

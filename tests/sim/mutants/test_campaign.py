@@ -28,13 +28,13 @@ SAMPLE = {
     "a candidate tries once": "L3",
     "an erased message is only removed": "P16",
 }
-"""Faults that the first seeds show, and a judge that must object."""
+"""Mutants that the first seeds expose, each with a property that must be violated."""
 
 
 @pytest.mark.parametrize("name", SAMPLE)
 @pytest.mark.long
-def test_a_seeded_fault_is_found(name: str) -> None:
-    """A few runs with the fault in the core are enough for its judge, and a small plan is enough to see it again."""
+def test_injected_bug_is_found_and_its_plan_is_shrunk(name: str) -> None:
+    """A few runs are enough for the expected checker to kill the mutant, and a smaller plan reproduces the failure."""
     found = kill(BY_NAME[name], seeds=3, shrink_seconds=1.0)
 
     assert SAMPLE[name] in found.killed_by
@@ -51,8 +51,8 @@ def test_each_mutant_is_killed_by_its_checkers(name: str) -> None:
     assert set(BY_NAME[name].patch.killed_by) <= set(kill(BY_NAME[name], seeds=100, shrink_seconds=0).killed_by)
 
 
-def test_what_the_sound_core_cannot_help_does_not_count() -> None:
-    """A judge who objects to the same run without the fault has not found the fault."""
+def test_violation_that_also_occurs_without_the_mutant_is_no_kill() -> None:
+    """A checker that also fails the same run without the mutant has not killed the mutant."""
     harmless = Mutant("nothing", patch=Patch(scenario="raft_group"))
     lost = tuple(LostDisk(25_000, 1_000, server) for server in ("n1", "n2", "n3"))
     plan = Plan(30_000, 60_000, lost, (Publish(20_000, "p1", 4, ids=Ids.NONE),))
@@ -61,8 +61,8 @@ def test_what_the_sound_core_cannot_help_does_not_count() -> None:
     assert attempt(harmless, 2, plan).result.kind is Kind.OK
 
 
-def test_the_table_names_what_nobody_found() -> None:
-    """A fault that was not found, and judges that no fault has proven, stand in the table as such."""
+def test_table_lists_surviving_mutants_and_unproven_checkers() -> None:
+    """The table shows the mutants that survived and the checkers that killed no mutant."""
     mutants = [Mutant(name, patch=Patch(story=name[0])) for name in ("one", "two", "three")]
     small = Plan(1_000, 2_500, (Kill(500, 100),), (Publish(0, "p1", 4),))
     found = Result("one", ("P1",), "x", 0, 1, 0.5, small, 3.25)

@@ -29,8 +29,8 @@ def surveyed(faults: list[Mutant], seeds: range) -> list[Counts]:
 
 
 @pytest.mark.long
-def test_what_no_run_comes_by_differs_from_what_no_judge_sees() -> None:
-    """A fault of counters changes no history of a scenario without any; one of duplicates makes a judge object."""
+def test_unreached_mutant_is_distinguished_from_a_killed_one() -> None:
+    """A counter mutant has no effect in a scenario without counters, but a deduplication mutant is killed."""
     found = next(each for each in load() if each.name == "duplicates are stored")
     unreached = mutants_of("refjs.stream.counter")[0]
 
@@ -38,8 +38,8 @@ def test_what_no_run_comes_by_differs_from_what_no_judge_sees() -> None:
     assert surveyed([found], range(1, 4))[0].by == ("P6",)
 
 
-def test_a_probe_tells_of_a_fault_that_is_come_by_and_changes_nothing() -> None:
-    """That of a boundary counts only where both sides are equal."""
+def test_probes_record_reached_mutants_without_changing_behaviour() -> None:
+    """A boundary mutant counts as reached only if both sides of its comparison are equal."""
     faults = mutants_of("refjs.stream.duplicate_window")
     appending = mutant("refjs.stream.duplicate_window", "self.ages.append(msg_id)")
     boundaries = {each.name for each in faults if each.operator == "boundary" and each.function.endswith(".find")}
@@ -56,8 +56,8 @@ def test_a_probe_tells_of_a_fault_that_is_come_by_and_changes_nothing() -> None:
     assert boundaries & at_the_edge
 
 
-def test_of_faults_that_share_a_run_only_the_one_at_fault_is_objected_to(monkeypatch: pytest.MonkeyPatch) -> None:
-    """What a judge says of a run with several faults is laid to the one that does it alone."""
+def test_only_the_harmful_one_of_combined_mutants_is_killed(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A violation in a run with several mutants is attributed to the mutant that causes it alone."""
     monkeypatch.setattr("sim.mutants.coverage._SOLO_RUNS", 0)
     module = "refjs.stream.duplicate_window"
     nothing = Edit(0, 0, b"")
@@ -70,16 +70,16 @@ def test_of_faults_that_share_a_run_only_the_one_at_fault_is_objected_to(monkeyp
 
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")  # The limit can expire in a finalizer.
-def test_a_fault_that_never_ends_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A run that takes much longer than that of the sound core counts as one to which a judge objects."""
+def test_mutant_that_hangs_is_killed_by_a_timeout(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A run that takes much longer than it does without the mutant counts as a kill."""
     monkeypatch.setattr("sim.mutants.coverage._SLOWDOWN_MAX", 0)
     monkeypatch.setattr("sim.mutants.coverage._GRACE_SECONDS", 0.001)
 
     assert surveyed([mutants_of("refjs.stream.duplicate_window")[0]], range(1, 2))[0].by == ("never ends",)
 
 
-def test_the_table_has_two_figures_for_each_scenario() -> None:
-    """Beside each fault stands how many runs went otherwise, and to how many a judge objects; the sum comes last."""
+def test_table_shows_triggered_and_killed_counts_per_scenario() -> None:
+    """Each mutant's row counts the runs that it changed and the runs that killed it. The totals come last."""
     rows = [Counts("one", "chaos", 5, 3, 1), Counts("other", "chaos", 5, 0, 0)]
 
     *_, first, second, last = table(rows)
@@ -92,7 +92,7 @@ def test_the_table_has_two_figures_for_each_scenario() -> None:
 
 
 def test_a_sample_is_the_same_each_time() -> None:
-    """So what was counted before need not be counted again."""
+    """A stable sample allows earlier results to be reused."""
     names = [each.name for each in sampled(["refjs.stream.duplicate_window"], 10)]
 
     assert len({*names}) == len(names) == 10

@@ -22,7 +22,7 @@ def smaller(one: int, other: int, log: list[int]) -> int:
 '''
 
 
-def test_a_mutant_changes_what_runs_and_nothing_else() -> None:
+def test_mutants_change_logic_but_not_assertions_or_messages() -> None:
     """Conditions, calls and arguments change; assertions, messages, docstrings, annotations and lines do not."""
     changes = [(mutant.operator, mutant.before, mutant.after) for mutant in mutants_of("small", Source(SOURCE))]
 
@@ -46,7 +46,7 @@ def test_every_mutant_is_distinct() -> None:
         assert text.count(b"\n") == source.data.count(b"\n")
 
 
-def test_an_identity_outlives_other_lines() -> None:
+def test_mutant_identity_survives_edits_to_other_lines() -> None:
     """Lines above a function change its mutants' names.  Neither they nor comments change the identities."""
     text = SOURCE.replace("module.", "module.\n\nWith a reason.").replace("append(one)", "append(one)  # why")
     moved = mutants_of("small", Source(text))
@@ -56,15 +56,15 @@ def test_an_identity_outlives_other_lines() -> None:
 
 
 def test_every_equivalent_mutant_has_a_reason() -> None:
-    """What is not counted says why."""
+    """Each mutant that is excluded as equivalent has a reason."""
     reasons = equivalent(EQUIVALENT.read_text())
 
     assert [identity for identity, reason in reasons.items() if not reason] == []
     assert {identity.partition(":")[0] for identity in reasons} <= {*CENTRAL}
 
 
-def test_a_sample_is_drawn_by_its_seed() -> None:
-    """The same seed draws the same mutants, another one others, and no sample is larger than what there is."""
+def test_sample_depends_only_on_its_seed() -> None:
+    """The same seed draws the same mutants, and another seed draws others. A sample is at most the whole set."""
     module = "refjs.stream.duplicate_window"
 
     assert sample(module, 9, 1) == sample(module, 9, 1) != sample(module, 9, 2)

@@ -65,8 +65,8 @@ def instructions(code: CodeType) -> list[dis.Instruction]:
 
 
 @pytest.mark.parametrize("patch", [patch for patch in PATCHES if not patch.switch], ids=lambda patch: patch.name)
-def test_a_patch_still_applies(patch: Patch) -> None:
-    """It changes code and not prose, and uses no name that is gone: a NameError would look like a kill."""
+def test_every_patch_applies_to_the_current_source(patch: Patch) -> None:
+    """A patch changes code and not prose. It uses no removed name, because a NameError would look like a kill."""
     mutant, source = locate(patch), source_of(patch.module)
     assert mutant.edit is not None
     code = code_of(compile(source.edited([mutant.edit]), patch.module, "exec"), mutant.function)
@@ -80,7 +80,7 @@ def test_a_patch_still_applies(patch: Patch) -> None:
     assert without_prose(patch.module)[mutant.edit.begin : mutant.edit.end].strip() or patch.faulty is None
 
 
-def test_the_catalogues_are_complete() -> None:
+def test_catalogues_have_unique_names_and_valid_scenarios() -> None:
     """Results are saved by name, broken rules are selected by number, and each scenario and trigger exists."""
     assert len({patch.name for patch in PATCHES}) == len(PATCHES) >= 182
     assert [patch.name for patch in BROKEN] == [f"rule {number}" for number in range(len(BROKEN))]
@@ -135,7 +135,7 @@ def test_patches_of_one_function_combine_and_are_undone() -> None:
     ],
 )
 def test_a_bad_patch_is_refused(tmp_path: Path, patches: list[object], says: str) -> None:
-    """One sentence says why, before anything runs."""
+    """The error gives the reason before anything runs."""
     (tmp_path / "patches.json").write_text(json.dumps(patches))
 
     with pytest.raises(BadInputError, match=says), applied(*load(tmp_path / "patches.json")):

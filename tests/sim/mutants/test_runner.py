@@ -25,8 +25,8 @@ def written(folder: Path, *patches: object) -> str:
     return str(folder / "patches.json")
 
 
-def test_an_exploration_kills_the_harmful_one_of_two(tmp_path: Path) -> None:
-    """Any consumer triggers it, so the shrunk plan has at most a stream and a consumer."""
+def test_exploration_kills_a_harmful_patch_but_not_a_harmless_one(tmp_path: Path) -> None:
+    """Any consumer triggers the harmful patch, so the shrunk plan has at most a stream and a consumer."""
     words = [written(tmp_path, HARMLESS, HARMFUL), "--minutes", "0.05", "--shrink"]
     command = [sys.executable, "-m", "sim.exploration.planted", *words]
     ran = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
@@ -83,7 +83,9 @@ def test_a_campaign_saves_its_results_and_updates_the_table(
         (["--against", "explore"], "no mutant was selected"),
     ],
 )
-def test_bad_input_gets_one_sentence(words: list[str], says: str, capsys: pytest.CaptureFixture[str]) -> None:
-    """The exit code is 2."""
+def test_bad_input_exits_two_with_a_clear_error(
+    words: list[str], says: str, capsys: pytest.CaptureFixture[str]
+) -> None:
+    """Bad input prints the reason and exits with 2."""
     assert main(words) == 2
     assert says in capsys.readouterr().err

@@ -1,4 +1,4 @@
-"""Filming a run changes nothing in it, and shows every message and how far the logs had come."""
+"""Capturing a run does not change it, and records every message and the progress of the logs."""
 
 from __future__ import annotations
 
@@ -22,8 +22,8 @@ N2: Final = ServerId("n2")
 
 
 @pytest.mark.parametrize("name", ["raft_group", "leader_crash"])
-def test_a_filmed_run_is_the_same_run(name: str) -> None:
-    """The history has the same bytes, filmed or not; only the filmed one has footage beside it."""
+def test_capture_does_not_change_the_history(name: str) -> None:
+    """The history is byte-identical with and without capture, and only the captured run has a capture."""
     plan = Plan(heal_ms=13_000, end_ms=20_000, faults=(Kill(12_000, 500),))
     plain, filmed = run(SCENARIOS[name], 3, plan), run(SCENARIOS[name], 3, plan, capture=True)
 
@@ -37,8 +37,8 @@ def test_a_filmed_run_is_the_same_run(name: str) -> None:
     assert all(reached.applied <= reached.commit <= reached.last for reached in capture.positions)
 
 
-def test_what_a_server_holds() -> None:
-    """Of each stream the footage knows how many messages every server held, and when."""
+def test_capture_records_message_counts_per_server() -> None:
+    """For each stream, the capture records how many messages every server held, and when."""
     plan = Plan(heal_ms=13_000, end_ms=20_000)
     outcome = run(SCENARIOS["leader_crash"], 3, plan, capture=True)
     capture = outcome.history.capture
@@ -50,8 +50,8 @@ def test_what_a_server_holds() -> None:
     assert len(logs(outcome.history).axes[0].lines) == 2 * len(held)
 
 
-def test_a_lost_message_never_arrives() -> None:
-    """Where links lose half and double some, messages arrive never, once or twice."""
+def test_capture_records_lost_and_duplicated_packets() -> None:
+    """On links that drop half of the messages and duplicate some, each message arrives zero, one or two times."""
     plan = Plan(heal_ms=29_000, end_ms=30_000, faults=(BadWeather(0, 29_000, 500_000, 300_000),))
     capture = run(SCENARIOS["raft_group"], 1, plan, capture=True).history.capture
 
@@ -73,8 +73,8 @@ def test_a_lost_message_never_arrives() -> None:
         (VoteReply(N1, N2, 3, granted=False, pre=True, empty=False), "vote", "no (pre-vote)"),
     ],
 )
-def test_raft_speaks_in_words(message: Message, kind: str, says: str) -> None:
-    """A message of Raft has a kind, and says what it carries."""
+def test_raft_messages_have_a_kind_and_a_description(message: Message, kind: str, says: str) -> None:
+    """A Raft message has a kind, and a description of what it carries."""
     assert of_raft(message).kind == kind
     assert says in of_raft(message).text
     assert of_peer(GroupMessage("g", message)).text == f"g: {of_raft(message).text}"
@@ -91,12 +91,12 @@ def test_raft_speaks_in_words(message: Message, kind: str, says: str) -> None:
         (b"+OK\r\n", "session"),
     ],
 )
-def test_the_protocol_speaks_for_itself(data: bytes, kind: str) -> None:
-    """What clients and servers say to each other is shown as it is, on one line."""
+def test_client_traffic_is_classified_and_shown_on_one_line(data: bytes, kind: str) -> None:
+    """Traffic between clients and servers is shown verbatim, on one line."""
     assert of_client(data).kind == kind
     assert "\n" not in of_client(data).text
 
 
-def test_what_is_not_about_streams_is_gossip() -> None:
-    """Messages by which servers get to know each other are named, not spelt out."""
+def test_gossip_message_is_shown_by_name_only() -> None:
+    """Messages that servers use to learn about each other are shown by name, without their contents."""
     assert of_peer(InterestHeartbeat(N1, 1, 2)).text == "interest heartbeat"

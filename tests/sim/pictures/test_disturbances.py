@@ -1,4 +1,4 @@
-"""Marks become stretches of trouble, and publishes get the fate that the servers show."""
+"""Marks are converted to fault intervals, and each publish is classified by the servers' final state."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from sim.histories.records import Action, Ended, Listed, Mark, Marked, Outcome, 
 from tests.sim.histories import acked, history, holds, unknown
 
 
-def test_a_fault_lasts_until_its_end() -> None:
-    """Each fault ends with the mark that mends it, on its own server; what nobody mends lasts until the end."""
+def test_fault_interval_ends_at_its_recovery_mark() -> None:
+    """Each fault ends at its recovery mark on the same server. A fault without one lasts until the end of the run."""
     run = history(
         Marked(5, Mark.STARTED, "n2"),
         Marked(10, Mark.KILLED, "n1"),
@@ -38,7 +38,7 @@ def test_a_fault_lasts_until_its_end() -> None:
     assert stretches(found) == [(10, 25), (30, 35), (40, 50)]
 
 
-def test_a_start_ends_all_that_kept_a_server_down() -> None:
+def test_one_start_ends_both_a_kill_and_a_power_failure() -> None:
     """A server that is killed, and loses its power before it is back, is up again after one start."""
     run = history(
         Marked(10, Mark.KILLED, "n1"),
@@ -50,8 +50,8 @@ def test_a_start_ends_all_that_kept_a_server_down() -> None:
     assert [(trouble.begin, trouble.end) for trouble in fault_intervals(collect(run))] == [(10, 20), (12, 20)]
 
 
-def test_what_may_go_is_not_lost() -> None:
-    """Where a stream has a limit, what is gone is told as removed."""
+def test_message_removed_by_a_limit_is_not_shown_as_lost() -> None:
+    """If a stream has a limit, a missing message is shown as removed."""
     terms = Requested(0, "admin", 1, Action.CREATE_STREAM, "S", stream=StreamTerms(max_msgs=1))
     run = history(terms, acked(2, 1, 0, 1), acked(3, 2, 2, 3), holds("n1", (2, "v3")), Ended(10, 1, 1))
 
@@ -59,22 +59,22 @@ def test_what_may_go_is_not_lost() -> None:
 
 
 def test_a_stream_that_no_server_holds_is_lost() -> None:
-    """An acknowledged publish is lost with its stream, unless nothing says what servers hold."""
+    """An acknowledged publish is lost with its stream, unless the servers' contents were not recorded."""
     publish, end = acked(1, 1, 0, 1), Ended(10, 1, 1)
 
     assert publish_outcomes(collect(history(publish, Listed(9, "n1", ()), end)), "S") == [PublishOutcome.LOST]
     assert publish_outcomes(collect(history(publish, end)), "S") == [PublishOutcome.ACKNOWLEDGED]
 
 
-def test_the_fate_of_each_publish() -> None:
-    """What a client was told and what servers hold at the end decide together."""
+def test_publishes_are_classified_by_ack_and_final_state() -> None:
+    """The client's response and the servers' final contents together decide the outcome of a publish."""
     run = history(
         acked(1, 1, 0, 1),
-        acked(2, 2, 1, 2),  # n2 lacks it, though it has come further
+        acked(2, 2, 1, 2),  # n2 lacks this message, although it has later ones.
         acked(3, 3, 2, 3, message_id="a"),
         acked(4, 3, 3, 4, message_id="a", duplicate=True),
         acked(5, 5, 4, 5, message_id="b"),
-        acked(6, 6, 5, 6),  # n2 has not come so far
+        acked(6, 6, 5, 6),  # n2 has not reached this message yet.
         unknown(7, 6),
         unknown(8, 7),
         unknown(9, 8, outcome=Outcome.FAIL),

@@ -1,4 +1,4 @@
-"""Failover is measured from the end of the leader to the next one, and how others learn of that end decides."""
+"""Failover time runs from the leader's death to the next election, and depends on how the others detect the death."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ from sim.world.topology import Shape
 from tests.sim.histories import SECOND, history, led
 
 
-def test_only_the_end_of_the_leader_counts() -> None:
-    """The end of a follower costs no leader, and an unfinished election has no length."""
+def test_failover_time_counts_only_a_replaced_leader() -> None:
+    """The death of a follower is not a failover, and an unfinished election has no duration."""
     run = history(
         led(1, "n1", 1),
         Marked(5, Mark.KILLED, "n2"),
@@ -29,8 +29,8 @@ def test_only_the_end_of_the_leader_counts() -> None:
     assert failovers(run) == [7]
 
 
-def test_a_broken_route_is_quicker_than_silence() -> None:
-    """Servers that notice the end of a process elect anew at once; others wait for their election timeouts."""
+def test_failover_is_faster_when_routes_close_than_on_timeout() -> None:
+    """Servers that see the leader's routes close hold an election at once. Otherwise, they wait for a timeout."""
     plan = Plan(25_000, 45_000, (Kill(15_000, 5_000),), (AddStream(0),))
 
     def took(setup: Setup) -> list[int]:

@@ -1,4 +1,4 @@
-"""The report of a run shows what the history and the footage say, and answers to pointer, wheel and keys."""
+"""The HTML report of a run shows the history and the capture, and responds to the pointer, the wheel and keys."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ console.log("all is well");
 
 @cache
 def filmed() -> Content:
-    """What the report of a short run shows, in which a finding is made up."""
+    """Return the report content of a short run, with an artificial finding."""
     outcome = run(SCENARIOS["raft_group"], 1, PLAN, capture=True)
     said = content(outcome.history, outcome.result, "Is it <safe> & sound?")
     first = said.properties[0]
@@ -61,8 +61,8 @@ def filmed() -> Content:
     return msgspec.structs.replace(said, verdict=Kind.SAFETY, summary="one of many is broken", properties=checked)
 
 
-def test_the_content_is_the_history() -> None:
-    """Publishes with their fates, lanes and faults come from the history; without footage there are no messages."""
+def test_report_shows_publishes_lanes_and_faults_from_the_history() -> None:
+    """Publishes, their outcomes, lanes and faults come from the history. Without a capture, there are no messages."""
     past = history(
         led(1, "n1", 4),
         acked(1, 1, 2, 5),
@@ -82,14 +82,14 @@ def test_the_content_is_the_history() -> None:
     assert shown.messages == []
 
 
-def test_servers_are_shown_without_leaders() -> None:
+def test_server_downtime_is_shown_without_leader_records() -> None:
     """A recorded cluster whose leaders are unknown still shows which servers were down."""
     past = history(Marked(8, Mark.KILLED, "n2"), Ended(20, 1, 1))
 
     assert content(past, check_history(past)).groups[""]["n2"].spans == ((0, 8, "up", 0), (8, 20, "down", 0))
 
 
-def test_every_copy_of_a_message_is_shown() -> None:
+def test_duplicated_and_lost_packets_each_get_a_row() -> None:
     """A message that arrived twice has two rows, and one that was lost has one without arrival."""
     outcome = run(SCENARIOS["raft_group"], 1, PLAN, capture=True)
     capture = outcome.history.capture
@@ -100,8 +100,8 @@ def test_every_copy_of_a_message_is_shown() -> None:
     assert sum(row[1] < 0 for row in rows) == sum(not message.arrivals for message in capture.messages) > 0
 
 
-def test_the_page_needs_nothing_else() -> None:
-    """The page loads nothing, and what comes from the run cannot become markup."""
+def test_page_is_self_contained_and_escapes_markup() -> None:
+    """The page loads no resources, and text from the run cannot become markup."""
     markup = render(msgspec.structs.replace(filmed(), scenario="<script>alert(1)</script>"))
 
     assert "http" not in markup
@@ -109,8 +109,8 @@ def test_the_page_needs_nothing_else() -> None:
 
 
 @pytest.mark.needs("node")
-def test_the_scripts_logic() -> None:
-    """Filter, zoom, axis and links do what they say, without a browser."""
+def test_page_script_filters_zooms_and_links_under_node() -> None:
+    """The filter, zoom, axis and links work without a browser."""
     program = (Path(str(page.__file__)).parent / page.SCRIPTS[0]).read_text("utf-8") + LOGIC
     data = msgspec.json.encode(filmed()).decode()
     done = subprocess.run(
@@ -125,14 +125,14 @@ def test_the_scripts_logic() -> None:
 
 
 def view(reader: Browser) -> tuple[float, float]:
-    """The stretch of time that the page says it shows, in seconds."""
+    """Return the time range that the page says it shows, in seconds."""
     words = str(reader.ask("document.getElementById('shown').textContent")).split()
     return float(words[0]), float(words[3])
 
 
 @pytest.mark.interop
-def test_the_page_in_a_browser(tmp_path: Path) -> None:
-    """A reader sees verdicts, jumps to an operation, zooms, filters, and is told what lies under the pointer."""
+def test_page_supports_links_zoom_and_hover_in_a_browser(tmp_path: Path) -> None:
+    """A reader can see verdicts, jump to an operation, zoom, filter, and get a hint for what is under the pointer."""
     file = tmp_path / "run.html"
     file.write_text(render(filmed()), "utf-8")
     with browser(tmp_path / "home") as reader:
@@ -174,8 +174,8 @@ def test_the_page_in_a_browser(tmp_path: Path) -> None:
 
 
 @pytest.mark.interop
-def test_a_hundred_thousand_events(tmp_path: Path) -> None:
-    """Of a long run the page shows how busy it was, and closer by each message."""
+def test_page_summarises_100k_events_until_zoomed_in(tmp_path: Path) -> None:
+    """For a long run, the page shows the level of activity, and shows single messages after zooming in."""
     shown = filmed()
     times = range(0, 40 * SECOND, 40 * SECOND // 100_000)
     rows = [(at, at + SECOND // 1000, *shown.messages[at % len(shown.messages)][2:]) for at in times]

@@ -28,15 +28,15 @@ from tests.tools.tidy import ROOT
 
 
 def told(run: History) -> list[str]:
-    """The story of a history, judged by whether anything was lost."""
-    return narrate(run, check_history(run, properties=["P3", "P10"]))  # there are no batches to judge
+    """Return the story of a history that is checked only for lost messages."""
+    return narrate(run, check_history(run, properties=["P3", "P10"]))  # There are no batches to check.
 
 
 @pytest.mark.parametrize(
     ("routes_end", "words", "says"),
     [(False, "is killed silently for", "wait for an election timeout"), (True, "is killed for", "notice at once")],
 )
-def test_the_story_and_the_report_say_which_kind_of_kill_it_was(*, routes_end: bool, words: str, says: str) -> None:
+def test_story_and_report_say_whether_a_kill_was_silent(*, routes_end: bool, words: str, says: str) -> None:
     """Clients wait for seconds after a silent kill, and for milliseconds if the routes close."""
     plan = Plan(3_000, 4_000, (Kill(2_000, 500, "n1"),), (), Setup(quicker=8, routes_end=routes_end))
     done = run(SCENARIOS["leader_crash"], 1, plan)
@@ -49,8 +49,8 @@ def test_the_story_and_the_report_say_which_kind_of_kill_it_was(*, routes_end: b
     assert says in fault.detail
 
 
-def test_a_crash_is_told_with_its_consequences() -> None:
-    """A chapter names the fault, whom it hit, who led afterwards, and who waited."""
+def test_crash_is_narrated_with_its_consequences() -> None:
+    """A chapter names the fault, the affected server, the next leader and the delayed publishes."""
     lines = told(
         history(
             led(SECOND, "n1", 1),
@@ -78,8 +78,8 @@ def test_a_crash_is_told_with_its_consequences() -> None:
     ]
 
 
-def test_what_was_lost_is_said() -> None:
-    """A violated property is told with its first finding."""
+def test_story_reports_lost_messages_and_the_violated_property() -> None:
+    """A violated property is shown with its first finding."""
     lines = told(history(acked(1, 1, 1, 2), acked(2, 2, 3, 4), holds("n1", (1, "v1"), (3, "x")), quiet(5, 6)))
 
     assert "1 acknowledged and lost" in lines[-2]
@@ -87,8 +87,8 @@ def test_what_was_lost_is_said() -> None:
     assert "1 acknowledged publish of p1 is lost" in lines[-1]
 
 
-def test_what_got_no_answer_is_told_once() -> None:
-    """A publish that got no answer belongs to the faults that it met, and not to all that came later."""
+def test_unanswered_publish_is_attributed_to_one_fault_only() -> None:
+    """An unanswered publish belongs to the faults that it overlapped, and not to later ones."""
     lines = told(
         history(
             led(SECOND, "n1", 1),
@@ -104,8 +104,8 @@ def test_what_got_no_answer_is_told_once() -> None:
     assert ["no response" in line for line in lines[1:3]] == [True, False]
 
 
-def test_what_was_not_recorded_is_not_claimed() -> None:
-    """Without marks no server is said to lead or not, and without the servers' content nothing is said to be kept."""
+def test_story_makes_no_claims_about_unrecorded_state() -> None:
+    """Without marks, the story names no leader. Without the servers' contents, it calls no message stored."""
     lines = told(history(acked(1, 1, 1, 2), quiet(5, 6)))
 
     assert lines[0].endswith("Leadership was not recorded.")
@@ -118,16 +118,16 @@ def test_what_was_not_recorded_is_not_claimed() -> None:
     ]
 
 
-def test_a_finished_work_queue_is_told_as_such() -> None:
-    """What a work queue has let go of was acknowledged, and is neither kept nor lost."""
+def test_consumed_work_queue_message_is_narrated_as_removed() -> None:
+    """A message that a work queue has removed was acknowledged, and counts as neither stored nor lost."""
     terms = Requested(0, "admin", 9, Action.CREATE_STREAM, "S", stream=StreamTerms(retention="workqueue"))
     lines = told(history(terms, acked(1, 1, 1, 2), holds("n1"), quiet(5, 6)))
 
     assert lines[-2].startswith("1 publish: 1 acknowledged and later removed.")
 
 
-def test_each_fault_is_told_in_a_sentence() -> None:
-    """Whatever the faults write into a history has its words, as one sentence with the server that it befalls."""
+def test_every_fault_has_its_own_wording() -> None:
+    """Every fault that can appear in a history is described in a specific sentence, not the generic one."""
     details = {
         detail
         for file in (ROOT / "sim" / "faults").glob("*.py")
@@ -146,8 +146,8 @@ def test_each_fault_is_told_in_a_sentence() -> None:
         assert "suffers a fault" not in chapter, chapter
 
 
-def test_a_story_fits_a_screen() -> None:
-    """Of many faults those are told that cost most, and the rest are counted."""
+def test_long_story_shows_only_the_worst_faults() -> None:
+    """Among many faults, those with the most impact are described, and the rest are counted."""
     kills = [
         mark
         for at in range(1, 31)

@@ -11,8 +11,8 @@ from sim.pictures.timeline import draw
 from tests.sim.histories import acked, history, led, quiet, unknown
 
 
-def test_a_lane_follows_the_marks() -> None:
-    """A server's lane shows leadership by term, pauses, downs and cuts, each from its mark to the next."""
+def test_lane_shows_leader_pause_down_and_partition_spans() -> None:
+    """A server's lane shows leadership by term, pauses, downtime and partitions, each from its mark to the next."""
     run = history(
         led(10, "n1", 1),
         Marked(15, Mark.CUT, "n1"),
@@ -38,7 +38,7 @@ def test_a_lane_follows_the_marks() -> None:
     assert (first.cuts, second.spans) == (((15, 25),), (Span(0, 70, Role.FOLLOWER),))
 
 
-def test_every_publish_is_a_dot() -> None:
+def test_every_publish_is_plotted_by_outcome() -> None:
     """The middle panel shows each publish, by its outcome."""
     figure = draw(history(led(1, "n1", 1), acked(1, 1, 0, 10), acked(2, 2, 20, 30), unknown(3, 40), quiet(50, 60)))
     dots = {str(shown.get_label()): np.asarray(shown.get_offsets()).shape[0] for shown in figure.axes[1].collections}

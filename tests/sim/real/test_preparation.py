@@ -1,4 +1,4 @@
-"""What a real run does before it starts a server: the plan to play, the configuration, and the checks of its input."""
+"""The preparation of a run on real servers: the playable plan, the configuration, and the checks of the input."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ cluster { listen: 0.0.0.0:6222, routes: ["nats://prod.example.com"], pool_size: 
 """
 
 
-def test_a_fault_that_cannot_be_played_is_listed_with_its_substitute() -> None:
+def test_fault_unsupported_on_real_servers_is_listed_with_a_substitute() -> None:
     """A clock fault is dropped, and a power failure becomes a kill of each target."""
     faults = f.Kill(1, 1), f.ClockDrift(2, 1), f.PowerFailure(3, 5, ("n1", "n2"))
 
@@ -82,7 +82,7 @@ def test_real_servers_get_their_full_election_timeouts() -> None:
 
 
 @pytest.mark.parametrize("name", ["chaos", "fuzz", "maintenance", "corruption"])
-def test_a_played_plan_is_valid(name: str) -> None:
+def test_plan_adapted_for_real_servers_is_still_valid(name: str) -> None:
     """Removing steps from a generated plan leaves a valid plan."""
     for seed in range(5):
         check(playable(generate_plan(SCENARIOS[name], seed), can_upgrade=False)[0])
@@ -95,7 +95,7 @@ def test_streams_allow_direct_gets_unless_they_are_mirrored() -> None:
     assert [each.config for each in actions if isinstance(each, AddStream)] == [{}, {"allow_direct": True}]
 
 
-def test_only_the_tuning_of_an_operators_file_is_used(tmp_path: Path) -> None:
+def test_only_tuning_settings_are_taken_from_a_production_config(tmp_path: Path) -> None:
     """No listener, remote, path or secret of a production file reaches a test server."""
     (tmp_path / "nats.conf").write_text(PRODUCTION)
     tuning = read_tuning(tmp_path / "nats.conf")
@@ -116,7 +116,7 @@ def test_only_the_tuning_of_an_operators_file_is_used(tmp_path: Path) -> None:
     }
 
 
-def test_corruption_finds_the_files_of_nats_server(tmp_path: Path) -> None:
+def test_corruption_targets_the_right_nats_server_files(tmp_path: Path) -> None:
     """Each class of files selects its counterparts in nats-server's store, and only those files change."""
     classes = {
         f.FileClass.META: ["$SYS/_js_/_meta_/msgs/3.blk", "$SYS/_js_/_meta_/snapshots/snap.2.5"],
@@ -134,7 +134,7 @@ def test_corruption_finds_the_files_of_nats_server(tmp_path: Path) -> None:
     assert [name for name in names if store.read(name) != b"data"] == classes[f.FileClass.META]
 
 
-def test_sampled_leaders_do_not_prove_a_read_stale() -> None:
+def test_stale_reads_are_not_checked_on_real_servers() -> None:
     """P15 needs exact leadership times, so it is not checked in a history of real processes."""
 
     def unchecked(*, real: bool) -> bool:
@@ -151,7 +151,7 @@ def test_sampled_leaders_do_not_prove_a_read_stale() -> None:
 
 
 @pytest.mark.parametrize("path", sorted((ROOT / "examples" / "real_clusters").glob("*.yaml")), ids=lambda p: p.stem)
-def test_a_shipped_plan_is_played_as_written(path: Path) -> None:
+def test_example_plans_run_unchanged_on_real_servers(path: Path) -> None:
     """Each plan of a published failure is valid, and real processes can play all its steps."""
     plan = load_plan(path)
     check(plan)
@@ -184,7 +184,7 @@ def test_bad_input_is_refused_in_one_sentence(words: list[str], said: str, capsy
     assert said in line
 
 
-def test_counters_count_only_after_a_replica_has_joined_its_group() -> None:
+def test_replica_counts_as_replayed_only_after_joining_its_group() -> None:
     """A restarted nats-server can lower its last sequence while it replays its log, which does not violate P9."""
 
     def has_replayed(replicas: int, cluster: dict[str, object]) -> bool:
@@ -208,7 +208,7 @@ def test_an_offline_peer_is_recognised_by_its_id() -> None:
     ("text", "problem"),
     [("password: $hunter2", "an unset variable on line 1"), ("limits { key: a hunter2 }", "a syntax error on line 1")],
 )
-def test_an_invalid_configuration_is_not_quoted(tmp_path: Path, text: str, problem: str) -> None:
+def test_config_error_does_not_quote_secrets(tmp_path: Path, text: str, problem: str) -> None:
     """The error names only the file and the line, because the parser's message can contain part of a secret."""
     path = tmp_path / "nats.conf"
     path.write_text(f"{text}\n")

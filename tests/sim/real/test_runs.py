@@ -110,7 +110,7 @@ def test_a_partition_through_the_proxy_moves_the_leader(
 
 
 @pytest.mark.slow
-def test_clients_are_refused_while_a_server_is_starting(tmp_path: Path) -> None:
+def test_clients_do_not_connect_to_a_server_that_is_still_starting(tmp_path: Path) -> None:
     """A server that listens long before it serves gets no connection except the probe's."""
     (tmp_path / "slow.py").write_text(SLOW_START)
     upgrade = f.Upgrade(2_000, 1_000, ("n1",), Release.SAFE, 100)

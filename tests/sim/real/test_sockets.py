@@ -38,7 +38,7 @@ def is_running(pid: int) -> bool:
         return False
 
 
-def test_a_route_passes_through_the_link_between_its_two_servers() -> None:
+def test_route_proxy_holds_traffic_on_the_dialers_link() -> None:
     """The proxy finds the dialer's name even in a split handshake, and holds data and the close until delivery."""
     held: dict[tuple[str, str], list[Deliver]] = {}
     at_server: list[bytes] = []
@@ -75,7 +75,7 @@ def test_a_connection_sends_all_its_data_before_it_closes() -> None:
     assert sum(map(len, received)) == 8_000_000
 
 
-def test_a_response_is_not_recorded_before_it_arrived() -> None:
+def test_socket_events_get_real_time_when_the_queue_lags() -> None:
     """An action that a socket triggers gets the real time, even if the event queue is behind."""
     live, times = Live(World(0)), list[int]()
     with closing(live.poller):

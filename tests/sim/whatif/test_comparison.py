@@ -19,7 +19,7 @@ def test_the_table_shows_the_stored_measurements() -> None:
     assert [name for name in FAILURES if f"\n| `{name}` |" not in page] == []
 
 
-def test_the_report_claims_only_what_was_compared() -> None:
+def test_failures_marked_as_compared_have_real_measurements() -> None:
     """Each failure that a report marks as compared has real runs of the version that the report names."""
     measured = load()
 
@@ -30,7 +30,7 @@ def test_the_report_claims_only_what_was_compared() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("number", range(len(COMPARED)))
-def test_the_stored_predictions_are_still_those_of_the_model(number: int) -> None:
+def test_stored_predictions_still_match_the_model(number: int) -> None:
     """Any change to the core shifts the random delays, so the medians only have to be close."""
     row = load().rows[number]
 

@@ -154,7 +154,7 @@ def test_unreadable_files_and_too_few_servers_are_refused(tmp_path: Path) -> Non
         read(tmp_path, info("stream"), servers=2)
 
 
-def test_durations_are_short() -> None:
+def test_duration_text_drops_zero_units() -> None:
     """Only units that are zero are dropped."""
     assert [duration_text(each * SECOND) for each in (10, 90, 120, 600, 3_600)] == ["10s", "1m30s", "2m", "10m", "1h"]
 

@@ -23,7 +23,7 @@ NATS: Final = Release.NATS_2_15
 SHORT: Final = Load(down_ms=2_000)
 
 
-def test_a_stall_lasts_until_the_next_acknowledgement() -> None:
+def test_stall_lasts_until_the_next_acknowledgement() -> None:
     """A publish that is given up does not end the stall, and each repeated delivery is a duplicate."""
     history = History()
     for number, (began, ended, outcome) in enumerate([(0, 50, "ok"), (51, 81, "unknown"), (82, 91, "ok")], 1):
@@ -38,7 +38,7 @@ def test_a_stall_lasts_until_the_next_acknowledgement() -> None:
     assert impact_of(history).stall_seconds is None
 
 
-def test_an_unbounded_figure_is_the_worst() -> None:
+def test_unbounded_loss_ranks_as_the_worst() -> None:
     """None sorts after every number."""
     summary = summarise([Impact(lost, 0.0, 1.0, 0, 0) for lost in (None, 3, 7)])
 
@@ -75,7 +75,7 @@ def test_the_command_reports_a_loss_and_simulates_its_remedy(
     assert main(["sim", "run", "--plan", str(plan)]) == 3
 
 
-def test_the_text_names_the_model_and_the_settings(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_text_report_names_the_model_and_the_settings(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """A standalone memory stream loses everything in a kill. Control characters in names are escaped."""
     stream = tmp_path / "stream.json"
     stream.write_text(json.dumps({"config": {"name": "S\x1b[2J", "storage": "memory", "max_msgs": 5}}))
@@ -146,7 +146,7 @@ def test_every_failure_can_be_simulated(settings: Settings) -> None:
 
 
 @pytest.mark.long
-def test_the_model_of_nats_server_needs_one_election_after_a_full_restart() -> None:
+def test_nats_server_model_needs_one_election_after_a_full_restart() -> None:
     """A real nats-server does not wait for a meta leader before its streams elect their own leaders."""
     stall = run_trial(Case("kill_all", Settings(), SHORT, NATS), 1).impact.stall_seconds
 
