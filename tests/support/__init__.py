@@ -1,1 +1,1 @@
-"""What several tests need: servers, networks, disks and clients that a test operates."""
+"""Shared test support: servers, networks, disks and clients that a test controls."""

@@ -1,4 +1,4 @@
-"""A headless Chromium for tests of pages: opens a file, asks the page, and acts as pointer, wheel and keys do."""
+"""A headless Chromium for testing pages. It opens files, evaluates scripts, and sends pointer, wheel and key events."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ _LISTENING: Final = re.compile(r"DevTools listening on (ws://\S+)")
 
 @contextmanager
 def browser(home: Path, *, size: tuple[int, int] = (1280, 900)) -> Iterator[Browser]:
-    """Start a browser that keeps its files in ``home``, with one page, and end it with all its processes."""
+    """Start a browser with one page that keeps its files in ``home``, and kill all its processes afterwards."""
     options = (
         *("--headless", "--no-sandbox", "--disable-gpu", "--hide-scrollbars", "--remote-debugging-port=0"),
         *("--allow-file-access-from-files", "--disable-background-networking", "--disable-component-update"),
@@ -57,7 +57,7 @@ class Browser:
 
     def __init__(self, socket: ClientConnection, size: tuple[int, int]) -> None:
         self.errors: list[str] = []
-        """What went wrong in the page's scripts."""
+        """The errors that the page's scripts have raised."""
         self._socket = socket
         self._last = 0
         self._session = ""
@@ -66,7 +66,7 @@ class Browser:
         self._call("Runtime.enable")
 
     def visit(self, address: str) -> None:
-        """Go to an address, and wait for nothing."""
+        """Navigate to an address without waiting for it to load."""
         self._call("Page.navigate", url=address)
 
     def open(self, page: Path | str) -> None:
@@ -82,7 +82,7 @@ class Browser:
             time.sleep(0.02)
 
     def ask(self, expression: str) -> object:
-        """Return the value of a JavaScript expression, awaited where it is a promise."""
+        """Return the value of a JavaScript expression, awaiting it if it is a promise."""
         answer = self._call("Runtime.evaluate", expression=expression, awaitPromise=True, returnByValue=True)
         assert "exceptionDetails" not in answer, answer["exceptionDetails"]
         result = answer["result"]
@@ -90,11 +90,11 @@ class Browser:
         return result.get("value")
 
     def frame(self) -> None:
-        """Wait until the page has drawn what it was asked for."""
+        """Wait until the page has drawn its pending changes."""
         self.ask("new Promise(done => requestAnimationFrame(() => requestAnimationFrame(() => done(1))))")
 
     def pointer(self, kind: str, x: float, y: float, **more: object) -> None:
-        """Let the pointer do something: ``mouseMoved``, ``mousePressed``, ``mouseReleased``, ``mouseWheel``."""
+        """Send a pointer event: ``mouseMoved``, ``mousePressed``, ``mouseReleased`` or ``mouseWheel``."""
         self._call("Input.dispatchMouseEvent", type=kind, x=x, y=y, **more)
         self.frame()
 

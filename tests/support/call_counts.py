@@ -1,4 +1,4 @@
-"""What work costs, told without a clock: the same on every machine, however busy it is."""
+"""Measures the cost of work in function calls, which do not depend on the machine or its load."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from types import FrameType
 
 
 def count_calls(work: Callable[[], object]) -> int:
-    """Return how many functions ``work`` calls, those of the interpreter included; compiled code hides its own."""
+    """Return how many functions ``work`` calls, including built-ins. Calls within compiled code are not counted."""
     count = 0
 
     def note(_frame: FrameType, event: str, _argument: object) -> None:

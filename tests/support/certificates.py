@@ -1,4 +1,4 @@
-"""Throw-away certificates for tests: one authority, and whatever it is asked to sign."""
+"""Throwaway certificates for tests: a certificate authority and the certificates that it signs."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class Pair:
 
 @final
 class Authority:
-    """A self-signed authority that keeps what it signs in ``directory``."""
+    """A self-signed certificate authority that stores its certificates in ``directory``."""
 
     def __init__(self, directory: Path, name: str = "ca") -> None:
         self._directory = directory
@@ -71,7 +71,7 @@ class Authority:
             subject = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, name)])
         builder = _builder(subject, self._name, key.public_key())
         issuer = x509.AuthorityKeyIdentifier.from_issuer_public_key(self._key.public_key())
-        builder = builder.add_extension(issuer, critical=False)  # OpenSSL asks for it under Python 3.13
+        builder = builder.add_extension(issuer, critical=False)  # Required with Python 3.13.
         builder = builder.add_extension(x509.ExtendedKeyUsage(usages), critical=False)
         if names:
             builder = builder.add_extension(x509.SubjectAlternativeName(names), critical=False)
@@ -86,7 +86,7 @@ class Authority:
         return self.sign(name, names=_LOCALHOST)
 
     def member(self, name: str) -> Pair:
-        """Return a certificate for a server of a cluster on localhost, which is a client of the others."""
+        """Return a certificate for a cluster member on localhost, which acts as both a server and a client."""
         both = (ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH)
         return self.sign(name, names=_LOCALHOST, usages=both)
 

@@ -1,4 +1,4 @@
-"""Clients of a cluster that go on whatever happens to its servers, and remember what they were promised."""
+"""Cluster clients that keep running through server failures, and record what was acknowledged."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ TIMEOUT = 60.0
 
 
 async def until(done: Callable[[], bool], what: str, seconds: float = TIMEOUT) -> None:
-    """Wait for a condition; fail where it does not come about."""
+    """Wait for a condition, and fail if it does not hold in time."""
     deadline = time.monotonic() + seconds
     while not done():
         assert time.monotonic() < deadline, f"not within {seconds} s: {what}"
@@ -26,7 +26,7 @@ async def until(done: Callable[[], bool], what: str, seconds: float = TIMEOUT) -
 
 
 async def connect(urls: list[str]) -> Client:
-    """Return a client that goes wherever it is let in, as often as it takes; fail where nobody lets it in."""
+    """Return a client that reconnects indefinitely to any of ``urls``. Fail if no server accepts it in time."""
     connecting = nats.connect(
         urls, max_reconnect_attempts=-1, reconnect_time_wait=0.05, connect_timeout=2, error_cb=_ignore
     )
@@ -34,7 +34,7 @@ async def connect(urls: list[str]) -> Client:
 
 
 async def _ignore(_: Exception) -> None:
-    """Go on: servers are meant to go."""
+    """Ignore connection errors, because the tests stop servers on purpose."""
 
 
 async def create_stream(client: Client, name: str = STREAM, replicas: int = 3) -> None:
@@ -51,9 +51,9 @@ async def create_stream(client: Client, name: str = STREAM, replicas: int = 3) -
 
 
 class Publisher:
-    """Publishes one message after the other, each until it is acknowledged; ``acked`` are their sequences.
+    """Publishes messages one at a time, retrying each until it is acknowledged. ``acked`` holds their sequences.
 
-    A client that gets no answer may be at a server that is stopped or cut off: the next of ``clients`` tries then.
+    A client that gets no ack may be connected to a stopped or partitioned server, so the next of ``clients`` retries.
     """
 
     def __init__(self, clients: list[Client]) -> None:
@@ -63,7 +63,7 @@ class Publisher:
         self._ended = False
 
     async def run(self) -> None:
-        """Go on until ``end``."""
+        """Publish until ``end`` is called."""
         streams = [client.jetstream(timeout=0.5) for client in self._clients]
         last = time.monotonic()
         while not self._ended:
@@ -79,7 +79,7 @@ class Publisher:
             self.acked.append(ack.seq)
 
     def end(self) -> None:
-        """Publish no more once the message at hand is acknowledged."""
+        """Stop publishing after the current attempt."""
         self._ended = True
 
     async def more(self, count: int = 20) -> None:
@@ -89,7 +89,7 @@ class Publisher:
 
 
 async def read_all(client: Client, count: int) -> list[tuple[int, str]]:
-    """Return sequence and text of the first ``count`` messages of the stream."""
+    """Return the sequence and the text of each of the first ``count`` messages of the stream."""
     subscription = await client.jetstream(timeout=5).subscribe(f"{STREAM}.>", ordered_consumer=True)
     found: list[tuple[int, str]] = []
     while len(found) < count:
@@ -101,7 +101,7 @@ async def read_all(client: Client, count: int) -> list[tuple[int, str]]:
 async def lose_nothing(
     cluster: ClusterProcesses, outlive: Callable[[Publisher], Awaitable[None]], replicas: int = 3
 ) -> None:
-    """Publish through all that ``outlive`` does to the servers: what was acknowledged stays, once and in order."""
+    """Publish while ``outlive`` disrupts the servers, and assert that each acked message is stored once, in order."""
     clients = [await connect([url]) for url in cluster.urls]
     await create_stream(clients[0], replicas=replicas)
     publisher = Publisher(clients)

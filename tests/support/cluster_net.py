@@ -1,7 +1,7 @@
-"""A cluster of shipped nodes on a network that the test operates: no sockets, no SimPy, time that moves when told to.
+"""A cluster of production nodes on a network that the test controls, in virtual time and without sockets or SimPy.
 
-Raft's messages travel as packets that a test may lose, double and delay; what brokers tell one another travels in
-order, unless a test loses it on purpose.  Clients sit right at their server and speak the real protocol.
+Raft's messages travel as packets that a test may drop, duplicate and delay. Other messages between brokers travel in
+order, unless a test drops them on purpose. Clients attach directly to their server and speak the real protocol.
 """
 
 from __future__ import annotations
@@ -44,11 +44,11 @@ NO_RESPONDERS: Final = b"NATS/1.0 503\r\n\r\n"
 MILLION: Final = 1_000_000
 
 Loses = Callable[[str, str, PeerMessage], bool]
-"""Tells of a message from one server to another whether it gets lost."""
+"""Decides whether a message from one server to another is dropped."""
 
 
 class Client:
-    """One connection to one server; ``messages`` are those that no request of its own asked for."""
+    """One connection to one server. ``messages`` holds the received messages that are not responses to its requests."""
 
     def __init__(self, net: ClusterNet, server: str, conn: ConnId) -> None:
         self.server = server
@@ -106,14 +106,14 @@ class Client:
         self.send(wire.pub(subject.encode(), payload, reply.encode()))
 
     def take(self) -> list[bytes]:
-        """Return, once, the payloads that have arrived."""
+        """Return and clear the payloads that have arrived."""
         taken, self.messages = [message.payload for message in self.messages], []
         return taken
 
     # -- requests -------------------------------------------------------------------------------------------------
 
     def ask(self, subject: str, payload: bytes = b"", block: bytes = b"") -> bytes:
-        """Send a request; return the inbox at which ``answer`` finds what came."""
+        """Send a request, and return the inbox under which ``answer`` finds the response."""
         self._asked += 1
         inbox = b"%b.%d" % (self._inbox, self._asked)
         if block:
@@ -128,19 +128,19 @@ class Client:
     def request(
         self, subject: str, payload: bytes = b"", block: bytes = b"", timeout: Nanos = 5 * SECOND
     ) -> MsgReceived | None:
-        """Send a request and let time pass until it is answered, or ``timeout`` is over."""
+        """Send a request, and advance the clock until the response arrives or ``timeout`` expires."""
         inbox = self.ask(subject, payload, block)
         self._net.run_until(lambda: inbox in self._answered, timeout)
         return self._answered.get(inbox)
 
     def api(self, endpoint: str, body: object = None, timeout: Nanos = 5 * SECOND) -> Any:  # noqa: ANN401 - JSON
-        """Ask ``$JS.API.<endpoint>``; return the answer, or None where there was none."""
+        """Send a request to ``$JS.API.<endpoint>``, and return the response, or None if there was none."""
         payload = b"" if body is None else json.dumps(body).encode()
         answer = self.request(f"$JS.API.{endpoint}", payload, timeout=timeout)
         return None if answer is None else json.loads(answer.payload)
 
     def store(self, subject: str, payload: bytes = b"", msg_id: str = "", timeout: Nanos = 5 * SECOND) -> Any:  # noqa: ANN401 - JSON
-        """Publish to a stream; return the pub ack, or None where there was none."""
+        """Publish to a stream, and return the pub ack, or None if there was none."""
         block = headers.build(b"", [(b"Nats-Msg-Id", msg_id.encode())]) if msg_id else b""
         answer = self.request(subject, payload, block, timeout)
         return None if answer is None or not answer.payload else json.loads(answer.payload)
@@ -165,9 +165,9 @@ class ClusterNet(VirtualCluster):
         in_parts: bool = False,
         outside: Callable[[str], ExternalServices] | None = None,
     ) -> None:
-        """Start ``size`` servers; with ``haste`` they look for a new leader so many times sooner than they would.
+        """Start ``size`` servers, with their election timeouts and heartbeat interval divided by ``haste``.
 
-        Those that join wait to be told with whom they found a cluster, or to be taken in.
+        With ``joins``, a server waits until it learns the cluster's initial members or is added to the cluster.
         """
         self._outside = outside
         """Returns the JWT store and the keys of a starting server. With it, servers also verify signatures."""
@@ -176,10 +176,10 @@ class ClusterNet(VirtualCluster):
         self._in_parts = in_parts
         self._haste = haste
         self.keys = keys or NoKeys()
-        """What the next server to start encrypts with."""
+        """The keys with which the next server to start encrypts its files."""
         self._tags = tags or {}
         self.security = security or SecurityConfig()
-        """What the next server to start is configured with."""
+        """The security configuration of the next server to start."""
         self.bounds: dict[str, JetStreamBounds] = {}
         """The JetStream limits of each server, which take effect when the server next starts."""
         self.names = [f"n{number + 1}" for number in range(size)]
@@ -190,7 +190,7 @@ class ClusterNet(VirtualCluster):
         self.loses: Loses = lambda _source, _target, _message: False
         self.cut: set[tuple[str, str]] = set()
         self.failing: dict[str, Disk] = {}
-        """What servers that start find in the place of their disks."""
+        """The disks that starting servers use instead of their own."""
         self.sent: list[tuple[str, str, PeerMessage]] = []
         self._rng = Rng(seed)
         self._rules = rules or RaftRules()
@@ -240,7 +240,7 @@ class ClusterNet(VirtualCluster):
         return node
 
     def join(self) -> str:
-        """Start a server under the next free name, which waits to be taken in; return the name."""
+        """Start a server under the next free name, and return the name. The server waits to be added to the cluster."""
         name = f"n{len(self.names) + 1}"
         self.names.append(name)
         self._newcomers.append(name)
@@ -253,12 +253,12 @@ class ClusterNet(VirtualCluster):
         return self.start(name)
 
     def reconnect(self, name: str) -> None:
-        """Restart a server whose routes end and begin with it, so that all know at once (as over sockets)."""
+        """Restart a server, closing and reopening its routes so that its peers notice at once, as with sockets."""
         self.stop(name)
         self.rejoin(name)
 
     def deliver(self, name: str, message: PeerMessage) -> None:
-        """Let a server hear a message that nobody sent."""
+        """Deliver a message to a server as if a peer had sent it."""
         self.step(name, PeerReceived(message))
 
     # -- network --------------------------------------------------------------------------------------------------
@@ -285,17 +285,17 @@ class ClusterNet(VirtualCluster):
     # -- clients --------------------------------------------------------------------------------------------------
 
     def connect(self, server: str, user: str = "") -> Client:
-        """Connect a client, as ``user`` whose password is the name, and let its interest become known everywhere."""
+        """Connect a client as ``user``, whose password is the same name, and wait for its interest to propagate."""
         client = self.clients[server, self.accept(server, lambda conn: Client(self, server, conn))]
         assert isinstance(client, Client)
         client.open(user)
         self.run(2 * LATENCY)
         return client
 
-    # -- looking --------------------------------------------------------------------------------------------------
+    # -- inspection -----------------------------------------------------------------------------------------------
 
     def followers(self, part: str = META) -> list[str]:
-        """Return the living members that do not lead, sorted."""
+        """Return the running members that are not the leader, sorted."""
         return sorted(name for name, group in self.groups(part).items() if group.raft.role is not Role.LEADER)
 
     def elect(self, part: str = META, timeout: Nanos = 40 * SECOND) -> str:
@@ -312,7 +312,7 @@ class ClusterNet(VirtualCluster):
         raise AssertionError(f"{name} does not come to lead {part}")
 
     def strand(self, part: str, *, with_leader: bool) -> str:
-        """Kill all members of a group but one, the leader or another; return that one."""
+        """Kill all members of a group except the leader or one follower, and return the remaining member."""
         leader = self.leader(part)
         left = leader if with_leader else self.followers(part)[0]
         for name in self.names:
@@ -321,7 +321,7 @@ class ClusterNet(VirtualCluster):
         return left
 
     def digests(self, stream: str) -> list[bytes]:
-        """Return the stream's digests on all living servers that keep it."""
+        """Return the stream's digests on all running servers that have it."""
         return [digests[stream] for node in self.nodes.values() if stream in (digests := node.digests())]
 
     def health(self, name: str, query: str = "") -> tuple[int, str]:

@@ -1,4 +1,4 @@
-"""Every key of a configuration, in the block where it belongs, and values of every kind to give to it."""
+"""Every configuration key in its block, and values of every type to try with it."""
 
 from __future__ import annotations
 
@@ -127,7 +127,7 @@ BLOCKS: Final = {
     "cluster {{ authorization {{ {} }} }}": "user pass timeout users token permissions nonsense",
     "resolver {{ {} }}": "dir type allow_delete hard_delete interval limit ttl timeout nonsense",
 }
-"""Frames with a place for a field, and the keys to put there."""
+"""Templates with a slot for one field, and the keys to put in the slot."""
 
 MORE: Final = {
     "authorization": (
@@ -260,4 +260,4 @@ MORE: Final = {
     "server_name": ("x\nSERVER: {unused: true}", "$SERVER\nSERVER: x", "x\nunknown { a: 1 }\nport: x\nhost: 5"),
     "RIGHTS": ("{publish: foo}\nauthorization {users: [{user: a, permissions: $RIGHTS}]}",),
 }
-"""Keys at the top, and whole values for them."""
+"""Top-level keys, and complete values to try with them."""

@@ -1,6 +1,6 @@
-"""A disk that takes some more writes and then none: full, broken, or of a server whose process or power has ended.
+"""A disk that accepts a given number of writes and then fails, as if it were full or broken or its server had died.
 
-It may hide files as well, as from a process without the right to read them.
+It can also hide files, as from a process without permission to read them.
 """
 
 from __future__ import annotations
@@ -9,19 +9,19 @@ from refjs.storage.disk import Disk, DiskError, NotAllowed, Unreadable
 
 
 class FailingDisk:
-    """``inner``, until ``left`` more writes are done; each further one raises ``failure`` and changes nothing."""
+    """Wraps ``inner``. After ``left`` more writes, each further write raises ``failure`` and changes nothing."""
 
     def __init__(self, inner: Disk, failure: Exception | None = None, left: int = -1) -> None:
         self._inner = inner
         self._failure = DiskError("write: no space left on device") if failure is None else failure
         self.left = left
-        """Below 0: any number."""
+        """The number of writes that will still succeed. A negative number means no limit."""
         self.hidden = ""
-        """How the names begin of files that may not be read."""
+        """Reading a file with this prefix fails with a permission error."""
         self.broken = ""
-        """How the names begin of files that cannot be read."""
+        """Reading a file with this prefix fails with an I/O error."""
         self.unreadable = ""
-        """A file that cannot be read as a whole, for one of its sectors is bad."""
+        """A file that cannot be read as a whole, because one of its sectors is bad."""
 
     def _take(self) -> Disk:
         if self.left == 0:
@@ -47,12 +47,12 @@ class FailingDisk:
 
     def replace(self, name: str, data: bytes) -> None:
         self._take().replace(name, data)
-        if name == self.broken:  # another file stands there now
+        if name == self.broken:  # The broken file has been replaced.
             self.broken = ""
 
     def link(self, name: str, other: str) -> None:
         self._take().link(name, other)
-        if name == self.broken:  # it is called so from now on: nobody links what stays
+        if name == self.broken:  # A file is linked only before it is replaced, so the damage follows the link.
             self.broken = other
 
     def remove(self, name: str) -> None:

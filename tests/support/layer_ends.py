@@ -1,4 +1,4 @@
-"""The two ends of a layer, for tests that need no socket: a wire below it and a conversation above."""
+"""The two ends of a protocol layer, for tests without sockets: a transport below it and a listener above it."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ from refjs.types.log_line import Level
 
 @final
 class Wire:
-    """A transport that keeps what is written."""
+    """A transport that records what is written to it."""
 
     def __init__(self) -> None:
         self.written = b""
@@ -42,7 +42,7 @@ class Wire:
 
 @final
 class Listener:
-    """A conversation that says a word and keeps what it hears."""
+    """An upper layer that sends INFO and records what it receives."""
 
     def __init__(self) -> None:
         self.heard = b""

@@ -1,4 +1,4 @@
-"""Brokers joined by leaf node connections, without sockets and clocks: bytes go from one to the other at once."""
+"""Brokers joined by leaf node connections, without sockets or clocks. Bytes pass between them immediately."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ OF_LEAF_PORT = LeafOptions(host="hub", port=7422, urls=("hub:7422",))
 
 
 class Client:
-    """A client of one of the brokers; what it was sent is in ``got``."""
+    """A client of one of the brokers. ``got`` holds the bytes that it has received."""
 
     def __init__(self, server: Server, conn: ConnId) -> None:
         self._server = server
@@ -48,13 +48,13 @@ class Client:
         return self
 
     def take(self) -> bytes:
-        """Return, once, what was sent to it."""
+        """Return and clear the received bytes."""
         got, self.got = self.got, b""
         return got
 
 
 class End:
-    """One end of a link: what goes out there is fed to the other end's parser."""
+    """One end of a link, whose output is fed to the other end's parser."""
 
     def __init__(self, server: Server, conn: ConnId) -> None:
         self.server = server
@@ -63,7 +63,7 @@ class End:
         self.other: End | None = None
         self.remote: LeafRemoteOptions | None = None
         self.seen = b""
-        """What was sent to this end."""
+        """The bytes that were sent to this end."""
         self.mute = False
         self.closed = ""
         self.retry_after: Nanos = 0
@@ -84,12 +84,12 @@ class Server:
         self.log: list[str] = []
 
     def new_conn(self) -> ConnId:
-        """Return a number that no connection has."""
+        """Return an unused connection ID."""
         self._last += 1
         return ConnId(self._last)
 
     def client(self, *lines: bytes, user: str = "") -> Client:
-        """Return a client that is connected, as ``user`` whose password is the name, and has sent ``lines``."""
+        """Return a client that has connected as ``user``, whose password is the same name, and has sent ``lines``."""
         client = Client(self, self.new_conn())
         self.clients[client.conn] = client
         self.step(ConnectionOpened(client.conn, "client", 1))
@@ -99,7 +99,7 @@ class Server:
         return client.send(*lines)
 
     def restart(self) -> None:
-        """End the broker with its links and clients, and begin another one with the same files."""
+        """Stop the broker with its links and clients, and start another one on the same files."""
         for end in list(self.ends.values()):
             self._net.lose(end)
         self.clients = {}
@@ -107,7 +107,7 @@ class Server:
         self.broker = Broker(self._options, now=self._net.now, seed=self._seed, disk=self._disk)
 
     def step(self, event: Event) -> None:
-        """Give the broker ``event``, and everybody what follows from it."""
+        """Pass ``event`` to the broker, and deliver all resulting traffic."""
         self._take(event)
         self._net.settle()
 
@@ -124,7 +124,7 @@ class Server:
 
 
 class Net:
-    """Some brokers and their links; every call ends when nothing is on its way any more."""
+    """Several brokers and their links. Every call returns only when no data is in flight."""
 
     def __init__(self) -> None:
         self.now: Nanos = 1_000 * SECOND
@@ -151,7 +151,7 @@ class Net:
         return Server(self, replace(options, **changes), self._seed)
 
     def join(self, leaf: Server, hub: Server, remote: LeafRemoteOptions | None = None) -> tuple[End, End]:
-        """Connect ``leaf`` to ``hub``; return the ends of the link, the leaf's first."""
+        """Connect ``leaf`` to ``hub``, and return the leaf's and the hub's end of the link."""
         here, there = End(leaf, leaf.new_conn()), End(hub, hub.new_conn())
         here.other, there.other = there, here
         here.remote = remote or LeafRemoteOptions()
@@ -160,7 +160,7 @@ class Net:
         return here, there
 
     def attach(self, raw: End, hub: Server) -> End:
-        """Connect ``raw``, behind which there is no broker that speaks, to ``hub``; return the hub's end."""
+        """Connect ``raw``, an end that no broker drives, to ``hub``, and return the hub's end."""
         there = End(hub, hub.new_conn())
         there.other, raw.other = raw, there
         raw.mute = True
@@ -169,7 +169,7 @@ class Net:
         return there
 
     def settle(self) -> None:
-        """Carry what is on the wires until nothing is."""
+        """Deliver data until none is in flight."""
         while self.wire:
             end, data = self.wire.popleft()
             other = end.other
@@ -190,13 +190,13 @@ class Net:
                 other.server.step(LeafReceived(other.conn, operations))
 
     def cut(self, end: End, effect: CloseConnection) -> None:
-        """Close both ends of a link, of which ``end`` wants it."""
+        """Close both ends of a link at the request of ``end``."""
         end.closed, end.retry_after = effect.reason, effect.retry_after
         other, end.other = end.other, None
         self.wire = deque(each for each in self.wire if each[0] is end or each[0] is not other)
         if other is None:
             return
-        while self.wire and any(each[0] is end for each in self.wire):  # what was sent before the end still arrives
+        while self.wire and any(each[0] is end for each in self.wire):  # Data sent before the close still arrives.
             each = next(each for each in self.wire if each[0] is end)
             self.wire.remove(each)
             other.seen += each[1]
@@ -208,13 +208,13 @@ class Net:
         other.server.step(ConnectionClosed(other.conn))
 
     def lose(self, end: End) -> None:
-        """Let a link break."""
+        """Break a link."""
         self.cut(end, CloseConnection(end.conn, "lost"))
         end.server.ends.pop(end.conn, None)
         end.server.step(ConnectionClosed(end.conn))
 
     def pass_time(self, duration: Nanos, *servers: Server) -> None:
-        """Let time pass, whatever falls due on the way."""
+        """Advance the clock, firing every deadline on the way."""
         end = self.now + duration
         while True:
             due = [deadline for server in servers if (deadline := server.broker.next_deadline()) is not None]
@@ -227,7 +227,7 @@ class Net:
 
 
 def crossed(end: End) -> list[bytes]:
-    """Return the interest and the messages that came to ``end`` since the last call, without the server's own."""
+    """Return the interest and message lines that ``end`` has received since the last call, without the server's own."""
     lines = [line for line in end.seen.split(b"\r\n") if line.startswith((b"LS", b"LMSG", b"HMSG", b"-ERR"))]
     end.seen = b""
     return [line for line in lines if b" $" not in line]

@@ -1,4 +1,4 @@
-"""Hubs and leafs for the scenarios of leaf nodes: the same configuration for refjs and for the released nats-server."""
+"""Hubs and leaf nodes for the leaf node scenarios, with the same configuration for refjs and nats-server."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _WEBSOCKET_PORT = re.compile(r"Listening for websocket clients on wss?://127\.0\
 
 
 class Side(ABC):
-    """One server with the configuration ``text``, in which ``STORE`` is a directory of its own; a context manager."""
+    """A context manager for one server with the configuration ``text``, in which ``STORE`` is its own directory."""
 
     def __init__(self, text: str) -> None:
         self._home = tempfile.TemporaryDirectory(prefix="refjs-leaf-", ignore_cleanup_errors=True)
@@ -46,7 +46,7 @@ class Side(ABC):
     @property
     @abstractmethod
     def url(self) -> str:
-        """Where clients connect."""
+        """The URL for clients."""
 
     @property
     @abstractmethod
@@ -55,11 +55,11 @@ class Side(ABC):
 
     @abstractmethod
     def start(self) -> None:
-        """Start."""
+        """Start the server."""
 
     @abstractmethod
     def stop(self) -> None:
-        """Stop, if it runs."""
+        """Stop the server if it is running."""
 
     @property
     def leaf_port(self) -> int:
@@ -83,7 +83,7 @@ class Side(ABC):
         self.start()
 
     def logs(self, text: str) -> bool:
-        """Tell whether ``text`` stands in the log before the time is over."""
+        """Return whether ``text`` appears in the log before the timeout."""
         deadline = time.monotonic() + SECONDS
         while text not in self.log:
             if time.monotonic() > deadline:
@@ -140,7 +140,7 @@ async def connected(side: Side, **options: str) -> AsyncIterator[Client]:
     """Connect the official client to ``side``."""
 
     async def ignore(_error: Exception) -> None:
-        """What the client only reports is not what a scenario is about."""
+        """Ignore errors that the client only reports, because no scenario tests them."""
 
     client = await nats.connect(side.url, allow_reconnect=False, connect_timeout=30, error_cb=ignore, **options)
     try:
@@ -150,7 +150,7 @@ async def connected(side: Side, **options: str) -> AsyncIterator[Client]:
 
 
 async def until(question: Callable[[], Awaitable[bool]]) -> None:
-    """Ask until the answer is yes; fail where it never is."""
+    """Call ``question`` until it returns True, and fail on a timeout."""
     deadline = time.monotonic() + SECONDS
     while not await question():
         assert time.monotonic() < deadline, "it never came to be"
@@ -158,7 +158,7 @@ async def until(question: Callable[[], Awaitable[bool]]) -> None:
 
 
 async def answer(client: Client, subject: str, text: bytes, queue: str = "") -> None:
-    """Let ``client`` answer requests on ``subject`` with ``text`` and what was asked."""
+    """Let ``client`` respond to requests on ``subject`` with ``text`` followed by the request's payload."""
 
     async def respond(message: Msg) -> None:
         await message.respond(text + message.data)
@@ -168,7 +168,7 @@ async def answer(client: Client, subject: str, text: bytes, queue: str = "") -> 
 
 
 async def asked(client: Client, subject: str, body: bytes = b"") -> bytes:
-    """Return the answer to a request, asked again until somebody is there to answer."""
+    """Return the response to a request, retrying until there is a responder."""
     got: list[bytes] = []
 
     async def ask() -> bool:

@@ -1,7 +1,7 @@
-"""How far the reader of one publish has to go: ``python -m tests.support.publish_route`` prints the way.
+"""``python -m tests.support.publish_route`` prints the code path of one publish, as a reader would have to follow it.
 
-Counted are the calls into ``refjs`` from the bytes of the client to those of the acknowledgement: how many there are,
-in how many functions and files, and how often one call is in another file than the one before.
+It counts the calls into ``refjs`` between the client's bytes and the acknowledgement, the functions and files that they
+involve, and how often a call is in a different file from the previous one.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ from tests.support.cluster_net import ClusterNet
 
 ROOT: Final = f"{Path(refjs.__file__).parent}/"
 NOT_SERVER: Final = ("testing/", "wire/client.py")
-"""What plays the client."""
+"""The modules that act as the client."""
 
 
 class Call(NamedTuple):
@@ -51,12 +51,12 @@ class Route(list[Call]):
 
     @property
     def files(self) -> int:
-        """How many files there are on the way."""
+        """The number of files on the path."""
         return len({call.file for call in self})
 
     @property
     def moves(self) -> int:
-        """How often the way goes on in another file."""
+        """How often the path continues in another file."""
         return sum(call.file != before.file for before, call in pairwise(self))
 
     def __str__(self) -> str:
@@ -71,14 +71,14 @@ class Route(list[Call]):
 
 
 def publish_alone() -> Route:
-    """Return the route of a publish with an acknowledgement, to a file stream without consumers on a lone server."""
+    """Return the path of an acknowledged publish to a file stream without consumers, on a standalone server."""
     server = VirtualServer()
     client = server.connect()
     client.send(b'CONNECT {"verbose":false}\r\nSUB acks 1\r\n')
     config = b'{"name":"S","subjects":["orders.*"],"storage":"file"}'
     client.send(b"PUB $JS.API.STREAM.CREATE.S acks %d\r\n%b\r\n" % (len(config), config))
     publish = b"PUB orders.new acks 5\r\nhello\r\n"
-    client.send(3 * publish)  # the first ones find out that no limit has to be watched
+    client.send(3 * publish)  # The first publishes establish that no limit has to be checked.
     server.advance(MILLISECOND)
     client.receive()
     route = Route()
@@ -88,7 +88,7 @@ def publish_alone() -> Route:
 
 
 class _WatchedNet(ClusterNet):
-    """A cluster that follows what one of its servers does."""
+    """A cluster that records the calls of one of its servers."""
 
     watched = ""
 
@@ -107,7 +107,7 @@ class _WatchedNet(ClusterNet):
 
 
 def publish_to_three() -> Route:
-    """Return what the leader does for a publish to a stream with three replicas, until it acknowledges."""
+    """Return the leader's path for a publish to a stream with three replicas, up to the acknowledgement."""
     net = _WatchedNet()
     net.elect()
     made = net.connect("n1").api("STREAM.CREATE.S", {"name": "S", "subjects": ["orders.*"], "num_replicas": 3})

@@ -1,4 +1,4 @@
-"""A group of Raft servers on a network that the test, not chance, operates."""
+"""A group of Raft servers on a network that the test controls explicitly."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ NAMES: Final = [ServerId(name) for name in "abcde"]
 
 
 class Net:
-    """Servers ``a``, ``b``, ... whose messages wait in ``wire`` until they are delivered or lost.
+    """Servers ``a``, ``b``, ... whose messages wait in ``wire`` until they are delivered or dropped.
 
-    A disk here is what was synced: a crash puts the server back on a copy made at its last sync.
+    Only synced data is durable: a crash restarts the server on a copy of its disk from the last sync.
     """
 
     def __init__(
@@ -37,7 +37,7 @@ class Net:
         self.sync = sync  # whether syncs complete at once
         self.rng = Rng(seed)
         self.rules = rules or RaftRules()
-        self.part = part  # of how many bytes of a snapshot travel together
+        self.part = part  # the number of snapshot bytes in one message
         self.disks = {name: MemoryDisk() for name in self.names}
         self.durable = {name: MemoryDisk() for name in self.names}
         self.rafts: dict[ServerId, Raft] = {}
@@ -53,7 +53,7 @@ class Net:
         return RaftConfig(name, self.peers_of(name), snapshot_part=self.part, rules=self.rules)
 
     def peers_of(self, _name: ServerId) -> Peers:
-        """Return the members that a new server believes in."""
+        """Return the initial members of a new server."""
         return tuple(self.names)
 
     def start(self, name: ServerId) -> Raft:
@@ -66,7 +66,7 @@ class Net:
         return raft
 
     def take(self, name: ServerId) -> None:
-        """Do what ``name`` has ready."""
+        """Process the pending output of ``name``."""
         raft = self.rafts[name]
         while True:
             raft.check()
@@ -91,7 +91,7 @@ class Net:
         self.take(name)
 
     def crash(self, name: ServerId, *, keep: bool = False) -> Raft:
-        """Cut the power of ``name`` and start it again from what was durable, or ``keep`` what was written besides."""
+        """Restart ``name`` from its durable data, as after a power failure. With ``keep``, unsynced writes survive."""
         if not keep:
             self.disks[name] = self.durable[name].fork()
         self.waiting.pop(name, None)
@@ -103,14 +103,14 @@ class Net:
         self.take(message.target)
 
     def settle(self, *, down: str = "") -> None:
-        """Deliver, first come first served, until nothing is under way; what concerns ``down`` servers is lost."""
+        """Deliver messages in order until none is in flight. Messages to or from ``down`` servers are dropped."""
         while self.wire:
             message = self.wire.pop(0)
             if message.target not in down and message.source not in down:
                 self.deliver(message)
 
     def fire(self, name: str) -> None:
-        """Let the next deadline of ``name`` come."""
+        """Fire the next deadline of ``name``."""
         raft = self.rafts[ServerId(name)]
         deadline = raft.next_deadline()
         assert deadline is not None
@@ -119,7 +119,7 @@ class Net:
         self.take(ServerId(name))
 
     def run(self, duration: Nanos, *, down: str = "") -> None:
-        """Let time pass for all servers but those ``down``, with messages delivered at once."""
+        """Advance the clock for all servers except those in ``down``, delivering messages at once."""
         end = self.now + duration
         self.settle(down=down)
         while True:

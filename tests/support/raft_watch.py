@@ -1,4 +1,4 @@
-"""What must hold in every group of Raft servers, judged from outside while a test drives it."""
+"""The safety properties of a Raft group, checked from outside while a test drives it."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ class BrokenPropertyError(AssertionError):
 
 
 class Watch:
-    """The four safety properties of the paper, over the whole history of a ``Net``."""
+    """The four safety properties of the Raft paper, over the whole history of a ``Net``."""
 
     def __init__(self, net: Net) -> None:
         self.net = net
@@ -23,7 +23,7 @@ class Watch:
         self.votes: dict[tuple[ServerId, int], ServerId] = {}
 
     def look(self) -> None:
-        """Judge the present state."""
+        """Check the current state."""
         for name, raft in self.net.rafts.items():
             raft.check()
             self._one_vote(name)

@@ -1,4 +1,4 @@
-"""Random accounts that share: three of them, with exports, and with those of random imports that are allowed."""
+"""Three random accounts with exports, and with random imports that are valid."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def renamed(subject: str) -> str:
 
 
 def _other(pattern: str) -> str:
-    """Return ``pattern`` renamed, where its first token is an ordinary one, else nothing."""
+    """Return ``pattern`` renamed, or an empty string if its first token is a wildcard."""
     return "" if pattern[0] in "*>" else renamed(pattern)
 
 
@@ -57,7 +57,7 @@ _service_imports = st.builds(
 
 @st.composite
 def securities(draw: st.DrawFn) -> SecurityConfig:
-    """Return three accounts, with those of random imports that are allowed."""
+    """Return three accounts with random imports, leaving out the invalid ones."""
     configs = [
         AccountConfig(
             name,

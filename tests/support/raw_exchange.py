@@ -1,4 +1,4 @@
-"""One raw connection: what a server answers to given bytes, and whether it closes."""
+"""One raw connection: what a server sends in response to given bytes, and whether it closes the connection."""
 
 from __future__ import annotations
 
@@ -7,22 +7,22 @@ import socket
 import time
 from typing import Final, NamedTuple
 
-_GRACE_SECONDS: Final = 0.04  # for what should not come
-_TIMEOUT_SECONDS: Final = 30.0  # for what should
+_GRACE_SECONDS: Final = 0.04  # The wait for output that should not come.
+_TIMEOUT_SECONDS: Final = 30.0  # The wait for output that should come.
 
 
 class Answer(NamedTuple):
-    """What came back after INFO, and whether the server closed the connection."""
+    """The bytes that arrived after INFO, and whether the server closed the connection."""
 
     data: bytes
     closed: bool
 
 
 def exchange(address: tuple[str, int], sent: bytes, expected: Answer) -> Answer:
-    """Send the bytes on a connection of their own and return the answer.
+    """Send the bytes on a new connection, and return the response.
 
-    An answer that should come is waited for with patience.  Then we end our side, and the server sends what it still
-    has; only where the last answer is no PONG, which proves that all was read, it gets a moment to close before us.
+    The expected response gets a long timeout. The client then closes its side, and the server sends what remains. A
+    final PONG proves that the server has read everything. Without one, the server gets a moment to close first.
     """
     with socket.create_connection(address) as connection:
         while b"\r\n" not in connection.recv(1 << 16):
@@ -41,7 +41,7 @@ def exchange(address: tuple[str, int], sent: bytes, expected: Answer) -> Answer:
 
 
 def _read(connection: socket.socket, before: Answer, wanted: int, seconds: float) -> Answer:
-    """Read until ``wanted`` bytes are there, the end counting as one, or the time is over."""
+    """Read until there are ``wanted`` bytes or the time is over. The end of the connection counts as one byte."""
     data = before.data
     deadline = time.monotonic() + seconds
     while len(data) < wanted and (left := deadline - time.monotonic()) > 0:

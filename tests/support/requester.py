@@ -1,4 +1,4 @@
-"""A plain client of a real server: one request after the other, each with its answer."""
+"""A minimal blocking client of a real server, which sends one request at a time and waits for its response."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _TIMEOUT_SECONDS: Final = 30.0
 
 @final
 class Requester:
-    """A connection that asks and waits for the answer."""
+    """A connection that sends requests and waits for the responses."""
 
     def __init__(self, address: tuple[str, int]) -> None:
         self._socket = socket.create_connection(address, timeout=_TIMEOUT_SECONDS)
@@ -32,7 +32,7 @@ class Requester:
         self._socket.close()
 
     def request(self, subject: str, body: bytes = b"", headers: bytes = b"") -> bytes:
-        """Publish ``body`` on ``subject`` and return the first answer, headers and all."""
+        """Publish ``body`` on ``subject``, and return the first response, including its headers."""
         self._asked += 1
         reply = b"_R.%d" % self._asked
         self.publish(subject, reply, body, headers)
@@ -42,7 +42,7 @@ class Requester:
                 return answer
 
     def publish(self, subject: str, reply: bytes, body: bytes = b"", headers: bytes = b"") -> None:
-        """Publish and wait for nothing."""
+        """Publish without waiting for a response."""
         if headers:
             verb, sizes = b"HPUB", b"%d %d" % (len(headers), len(headers) + len(body))
         else:
@@ -50,18 +50,18 @@ class Requester:
         self._socket.sendall(b"%b %b %b %b\r\n%b%b\r\n" % (verb, subject.encode(), reply, sizes, headers, body))
 
     def listen(self, subject: str) -> None:
-        """Receive what is published on ``subject``, too."""
+        """Also subscribe to ``subject``."""
         self._socket.sendall(b"SUB %b 2\r\n" % subject.encode())
 
     def ask(self, endpoint: str, body: bytes | Json = b"") -> dict[str, Json]:
-        """Ask ``$JS.API.<endpoint>`` and return the answer's JSON, without the headers that a few have."""
+        """Send a request to ``$JS.API.<endpoint>``, and return the response's JSON without any headers."""
         text = body if isinstance(body, bytes) else json.dumps(body).encode()
         shown = self.request("$JS.API." + endpoint, text)
         answer: dict[str, Json] = json.loads(shown[shown.index(b"{") :])
         return answer
 
     def receive(self) -> tuple[bytes, bytes]:
-        """Return subject and body of the next message; both are empty where the server only pinged."""
+        """Return the subject and the body of the next message. Both are empty if the server only sent PING."""
         words = self._stream.readline().split()
         if words[0] == b"PING":
             self._socket.sendall(b"PONG\r\n")
@@ -72,6 +72,6 @@ class Requester:
 
 
 def error_of(answer: dict[str, Json]) -> tuple[Json, Json, Json] | None:
-    """Return status, code and text of an answer's error, or None."""
+    """Return the status, code and description of a response's error, or None."""
     error = answer.get("error")
     return (error["code"], error["err_code"], error["description"]) if isinstance(error, dict) else None

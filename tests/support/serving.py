@@ -1,4 +1,4 @@
-"""A server of this process in a thread of its own, for tests that speak to it over blocking sockets."""
+"""An in-process server in its own thread, for tests that talk to it over blocking sockets."""
 
 from __future__ import annotations
 
@@ -54,16 +54,16 @@ class Serving:
 
     @property
     def port(self) -> int:
-        """Where clients connect."""
+        """The port for clients."""
         return self.server.port
 
     @property
     def log(self) -> str:
-        """All that was logged."""
+        """The whole log."""
         return self._log_path.read_text()
 
     def dial(self, port: int = 0) -> socket.socket:
-        """Return a connection to ``port``, that of clients where it is 0."""
+        """Return a connection to ``port``, or to the client port if it is 0."""
         return socket.create_connection((HOST, port or self.port), TIMEOUT_SECONDS)
 
     def run(self, work: Coroutine[Any, Any, T]) -> T:
@@ -71,7 +71,7 @@ class Serving:
         return asyncio.run_coroutine_threadsafe(work, self._loop).result(60)
 
     def begin(self, work: Coroutine[Any, Any, T]) -> Future[T]:
-        """Begin ``work`` on the server's loop."""
+        """Start ``work`` on the server's loop without waiting for it."""
         return asyncio.run_coroutine_threadsafe(work, self._loop)
 
     def call(self, work: Callable[[], T]) -> T:
@@ -95,7 +95,7 @@ class Serving:
 
 
 def wait_for_log(serving: Serving, text: str) -> None:
-    """Return once ``text`` stands in the log; fail where it never does."""
+    """Wait until ``text`` appears in the log, and fail on a timeout."""
     deadline = time.monotonic() + TIMEOUT_SECONDS
     while text not in serving.log:
         assert time.monotonic() < deadline, serving.log

@@ -1,4 +1,4 @@
-"""How each language's program is built, once, into ``build/interop``; a missing language is skipped by name."""
+"""Builds each language's program once, into ``build/interop``. A missing toolchain skips the test and is named."""
 
 from __future__ import annotations
 
@@ -31,13 +31,13 @@ _NO_NETWORK: Final = re.compile(
     r"|50[0234] (Internal|Bad|Service|Gateway)"
     r"|Could not transfer artifact|[Cc]ould not (resolve|connect)|[Tt]emporary failure|spurious network error"
 )
-"""What npm, go, cargo and mvn say where a registry does not answer."""
+"""The errors that npm, go, cargo and mvn print if a registry does not respond."""
 
 _CUT_OFF: Final[set[tuple[str, ...]]] = set()
 
 
 def _run(*command: str, cwd: Path, **environment: str) -> None:
-    """Run a build, again where it could not download what it needs; skip the test where it never can."""
+    """Run a build, retrying after download errors. Skip the test if the downloads keep failing."""
     if command in _CUT_OFF:
         pytest.skip(f"{' '.join(command)}: the registry cannot be reached from here")
     said = ""
@@ -60,7 +60,7 @@ def _run(*command: str, cwd: Path, **environment: str) -> None:
 
 
 def _copy(language: str) -> Path:
-    """Return a copy of a program's sources: its build leaves nothing among ours."""
+    """Return a copy of a program's sources, so that its build leaves no files in the source tree."""
     target = BUILD / language
     shutil.copytree(PROGRAMS / language, target, dirs_exist_ok=True)
     return target
@@ -110,7 +110,7 @@ LANGUAGES: Final = tuple(_BUILDERS)
 
 @cache
 def program(language: str) -> list[str]:
-    """Return the command that plays a scenario in ``language``; skip the test where its tools are missing."""
+    """Return the command that runs a scenario in ``language``; skip the test if its tools are missing."""
     BUILD.mkdir(parents=True, exist_ok=True)
     return _BUILDERS[language]()
 
@@ -153,20 +153,20 @@ def example(language: str) -> tuple[list[str], Path]:
 
 
 def node() -> str:
-    """Return the command that runs JavaScript; skip the test where it is missing."""
+    """Return the command that runs JavaScript; skip the test if it is missing."""
     require("node")
     return "node"
 
 
 @cache
 def nats_command() -> str:
-    """Return the path of the ``nats`` command; skip the test where it cannot be had."""
+    """Return the path of the ``nats`` command; skip the test if it cannot be built."""
     return _installed("nats", NATS_COMMAND)
 
 
 @cache
 def prometheus_exporter() -> str:
-    """Return the path of the exporter for Prometheus; skip the test where it cannot be had."""
+    """Return the path of the Prometheus exporter; skip the test if it cannot be built."""
     return _installed("prometheus-nats-exporter", PROMETHEUS_EXPORTER)
 
 
@@ -177,7 +177,7 @@ def surveyor() -> str:
 
 
 def _installed(name: str, module: str) -> str:
-    """Return the path of a program written in Go: that on PATH, else one that is built here."""
+    """Return the path of a Go program, which is built unless it is on PATH."""
     found = shutil.which(name)
     if found is not None:
         return found
@@ -189,7 +189,7 @@ def _installed(name: str, module: str) -> str:
 
 @cache
 def build_page() -> Path:
-    """Return the page for browsers, its scripts bundled into one file; skip the test where Node.js is missing."""
+    """Return the page for browsers, with its scripts bundled into one file; skip the test if Node.js is missing."""
     require("node", "npm")
     BUILD.mkdir(parents=True, exist_ok=True)
     home = _copy("browser")
@@ -202,7 +202,7 @@ def build_page() -> Path:
 
 @cache
 def chromium() -> str:
-    """Return the command of a headless Chromium: that on PATH, else one that npm has; skip the test without either."""
+    """Return the command of a headless Chromium from PATH, or else from npm; skip the test if neither has one."""
     found = next(filter(None, map(shutil.which, BROWSERS)), None)
     if found is not None:
         return found
@@ -214,7 +214,7 @@ def chromium() -> str:
     _run("npm", "ci", "--no-audit", "--no-fund", "--silent", cwd=home)
     unpacked, start = home / "unpacked", home / "start"
     unpacked.mkdir(exist_ok=True)
-    # The package is made for AWS Lambda, and brings the libraries that are missing there if told that it runs there.
+    # The package is made for AWS Lambda, and supplies missing libraries only if it believes that it runs there.
     _run("node", "unpack.mjs", cwd=home, TMPDIR=str(unpacked), AWS_EXECUTION_ENV="AWS_Lambda_nodejs22.x")
     start.write_text(f'#!/bin/sh\nLD_LIBRARY_PATH="{unpacked}/al2023/lib" exec "{unpacked}/chromium" "$@"\n')
     start.chmod(0o755)

@@ -1,4 +1,4 @@
-"""A client of a broker in virtual time that asks the JetStream API, and reads what it is told."""
+"""A client of a broker in virtual time, which sends JetStream API requests and reads the responses."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def connect(server: VirtualServer) -> VirtualClient:
 
 
 def enter(server: VirtualServer, user: str, *lines: str) -> VirtualClient:
-    """Return a new client that has logged in as ``user``, whose password is the name, and has sent ``lines``."""
+    """Return a new client that has logged in as ``user``, whose password is the same name, and has sent ``lines``."""
     client = server.connect()
     options = '"verbose":false,"headers":true,"no_responders":true'
     client.send(f'CONNECT {{{options},"user":"{user}","pass":"{user}"}}\r\n'.encode())
@@ -28,12 +28,12 @@ def enter(server: VirtualServer, user: str, *lines: str) -> VirtualClient:
 
 
 def received(client: VirtualClient) -> list[MsgReceived]:
-    """Return, once, the messages that have arrived."""
+    """Return and clear the messages that have arrived."""
     return [event for event in ClientParser().feed(client.receive()) if isinstance(event, MsgReceived)]
 
 
 def ask(client: VirtualClient, endpoint: str, body: object = None) -> dict[str, object]:
-    """Return the answer of the API to a request, whatever else has arrived."""
+    """Return the API's response to a request, ignoring any other messages that have arrived."""
     payload = b"" if body is None else json.dumps(body).encode()
     client.send(wire.pub(f"$JS.API.{endpoint}".encode(), payload, b"answer"))
     (answer,) = [event for event in received(client) if event.subject == b"answer"]

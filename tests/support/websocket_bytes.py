@@ -1,4 +1,4 @@
-"""The bytes of WebSocket as a client writes and reads them, right and wrong."""
+"""Valid and invalid WebSocket bytes, as a client writes and reads them."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _DATE: Final = re.compile(rb"\r\nDate: [^\r]*")
 
 
 def request(method: str = "GET", path: str = "/", version: str = "1.1", **changes: str | None) -> bytes:
-    """Return an upgrade request; ``None`` leaves a header out, underscores in names are dashes."""
+    """Return an upgrade request. ``None`` omits a header, and underscores in names become dashes."""
     headers: dict[str, str | None] = dict(_HEADERS)
     headers.update((name.replace("_", "-"), value) for name, value in changes.items())
     lines = [f"{name}: {value}\r\n" for name, value in headers.items() if value is not None]
@@ -33,7 +33,7 @@ def request(method: str = "GET", path: str = "/", version: str = "1.1", **change
 
 
 def frame(opcode: int, data: bytes = b"", *, masked: bool = True, final: bool = True, reserved: int = 0) -> bytes:
-    """Return one frame; ``reserved`` are the RSV bits, in place (0x40 is RSV1)."""
+    """Return one frame. ``reserved`` holds the RSV bits in their positions (0x40 is RSV1)."""
     size = len(data)
     mask_bit = 0x80 if masked else 0
     head = bytes([(0x80 if final else 0) | reserved | opcode])
@@ -47,7 +47,7 @@ def frame(opcode: int, data: bytes = b"", *, masked: bool = True, final: bool = 
 
 
 def mask(data: bytes) -> bytes:
-    """Return ``data`` under our mask."""
+    """Return ``data`` masked with ``MASK``."""
     stream = MASK * (len(data) // 4 + 1)
     return (int.from_bytes(data, "big") ^ int.from_bytes(stream[: len(data)], "big")).to_bytes(len(data), "big")
 
@@ -64,17 +64,17 @@ def deflate(data: bytes) -> bytes:
 
 
 def inflate(data: bytes) -> bytes:
-    """Return what a message of permessage-deflate says."""
+    """Return the decompressed payload of a permessage-deflate message."""
     return zlib.decompressobj(wbits=-15).decompress(data + b"\0\0\xff\xff")
 
 
 def comparable(data: bytes) -> bytes:
-    """Return what a server sent without what differs between any two of them."""
+    """Return a server's output without the parts that differ between any two servers."""
     return _DATE.sub(b"", _INFO.sub(b"<INFO>", data))
 
 
 def frames(data: bytes) -> list[tuple[int, bytes]]:
-    """Return first byte and payload, inflated where the first byte says so, of each of a server's frames."""
+    """Return the first byte and the payload of each of a server's frames. Compressed payloads are inflated."""
     found: list[tuple[int, bytes]] = []
     while data:
         first, size, start = data[0], data[1], 2
@@ -88,7 +88,7 @@ def frames(data: bytes) -> list[tuple[int, bytes]]:
 
 
 def read(connection: socket.socket, seconds: float, quiet: float) -> tuple[bytes, bool]:
-    """Return what comes until nothing has for ``quiet`` seconds (``seconds`` for the first), and whether it ended."""
+    """Read until ``quiet`` seconds of silence (``seconds`` at first). Return the data and whether the peer closed."""
     data = b""
     connection.settimeout(seconds)
     try:

@@ -1,4 +1,4 @@
-"""Client operations as comparable values, and pieces of bytes: shared by the tests of the wire."""
+"""Helpers for the wire tests: client operations as comparable values, and random splits of bytes."""
 
 from __future__ import annotations
 

@@ -1,1 +1,1 @@
-"""Programs that keep the repository in order: ``make`` calls them."""
+"""Maintenance programs for the repository, which ``make`` runs."""

@@ -1,4 +1,4 @@
-"""What a released version documents, as a table that ``tests/api/test_former_version.py`` holds later versions to.
+"""Records what a released version documents, so that ``tests/api/test_former_version.py`` can check later versions.
 
 ``PYTHONPATH=CHECKOUT python tests/tools/documented.py CHECKOUT > tests/api/version_0_1.json`` writes the table of the
 version in ``CHECKOUT``: the Python of its README, docs and notebooks, the modules that they name, and its commands.
@@ -23,10 +23,10 @@ from types import ModuleType
 from typing import Any, Final
 
 MEANT: Final = {"URL": "nats://127.0.0.1:4222", "$cluster": "", "&": ""}
-"""What stands in a documented command line in the place of something else."""
+"""Placeholders in documented command lines, and their replacements."""
 
 
-# --- commands: of the version that is on the path ----------------------------------------------------------------
+# --- commands of the version that is on the path -----------------------------------------------------------------
 
 
 def _commands() -> dict[str, ModuleType]:
@@ -36,7 +36,7 @@ def _commands() -> dict[str, ModuleType]:
 
 
 def _parser() -> argparse.ArgumentParser:
-    """Return the parser of all subcommands but ``serve``, which reads its own words."""
+    """Return the parser of all subcommands except ``serve``, which parses its own arguments."""
     parser = argparse.ArgumentParser(prog="refjs")
     inner = parser.add_subparsers(dest="command", required=True)
     for name, module in _commands().items():
@@ -63,7 +63,7 @@ def flags() -> dict[str, list[str]]:
 
 
 def accepts(line: str) -> bool:
-    """Tell whether a command line is read without a complaint; nothing is run."""
+    """Return whether a command line parses without an error. Nothing is run."""
     try:
         words = [word for word in (MEANT.get(word, word) for word in shlex.split(line)[1:]) if word]
         if words[:1] == ["serve"]:
@@ -80,7 +80,7 @@ def accepts(line: str) -> bool:
 
 
 def _pages(root: Path) -> Iterator[tuple[str, str]]:
-    """Yield the name and the text of the README, of every page, and of the words in every notebook."""
+    """Yield the name and the text of the README, of every page, and of every notebook's Markdown cells."""
     for path in (root / "README.md", *sorted((root / "docs").glob("*.md"))):
         yield path.relative_to(root).as_posix(), path.read_text("utf-8")
     for path in sorted((root / "notebooks").glob("*.ipynb")):
@@ -104,13 +104,13 @@ def programs(root: Path) -> dict[str, str]:
 
 
 def _named(root: Path, pattern: str, holds: Callable[[str], bool]) -> list[str]:
-    """Return what matches ``pattern`` on any page, and ``holds`` in the version at hand: the rest is prose."""
+    """Return the matches of ``pattern`` on any page for which ``holds`` is true in this version. The rest is prose."""
     found = {match.strip() for _, text in _pages(root) for match in re.findall(pattern, text)}
     return sorted(each for each in found if holds(each))
 
 
 def is_there(name: str) -> bool:
-    """Tell whether a dotted name is that of a module, or of something in one."""
+    """Return whether a dotted name refers to a module or to something in one."""
     with suppress(ModuleNotFoundError):
         return find_spec(name) is not None
     try:

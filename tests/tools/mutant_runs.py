@@ -1,4 +1,4 @@
-"""How mutants meet tests: a pytest plugin that runs the collected tests in a forked process for each mutant."""
+"""A pytest plugin that runs the collected tests against each mutant, in a forked process."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from tests.support.virtual_api import ask, connect
 
 BUILD: Final = Path("build/mutants")
 _TIMEOUT_SECONDS: Final = 2
-"""How much longer than twice its time while it was measured a test may compute: with a fault some would never end."""
+"""The CPU time that a test may use beyond twice its measured time. Some tests never end with a mutant."""
 _ASLEEP_SECONDS: Final = 900
 _RESULTS: Final = BUILD / "results.jsonl"
 _MEMORY: Final = 2 << 30
@@ -33,7 +33,7 @@ _MEMORY: Final = 2 << 30
 
 @dataclass(frozen=True)
 class Outcome:
-    """The test that noticed a mutant, or "", and how many run the changed line."""
+    """The test that killed a mutant, or "", and the number of tests that run the changed line."""
 
     killed_by: str
     tests: int
@@ -41,16 +41,16 @@ class Outcome:
 
 @dataclass
 class Coverage:
-    """What one test runs of the modules under test: the lines of each function, counted from its first."""
+    """The lines that one test runs in each function of the modules under test, counted from the function's start."""
 
     seconds: float = 0.0
     lines: dict[str, list[int]] = field(default_factory=dict)
-    """By module, function and digest of the function's code."""
+    """The key consists of the module, the function and the digest of the function's code."""
 
 
 _ALIVE: Final = Outcome("", 0)
 Round: TypeAlias = Callable[[str, Path], bool]
-"""Tells whether a module's mutants meet the tests of a file."""
+"""Decides whether a module's mutants run against the tests of a file."""
 
 
 class Runner:
@@ -64,7 +64,7 @@ class Runner:
         self._measured = measured
         self._failed = ""
         self._killers: dict[str, None] = {}
-        """Tests that have noticed a mutant, which try the next ones first."""
+        """The tests that have killed a mutant, which run first against the next mutants."""
         self._coverage: dict[Path, dict[str, Coverage]] = {}
         self._round = 0
 
@@ -74,9 +74,9 @@ class Runner:
             self._failed = report.nodeid
 
     def pytest_runtestloop(self, session: pytest.Session) -> bool:
-        """Take the place of pytest's own loop."""
+        """Replace pytest's own loop."""
         BUILD.mkdir(parents=True, exist_ok=True)
-        ask(connect(VirtualServer()), "INFO")  # or each process would import what a server needs for its first request
+        ask(connect(VirtualServer()), "INFO")  # Otherwise, each process would repeat the imports of a first request.
         gc.collect()
         gc.freeze()
         for number, meets in enumerate(self._rounds):
@@ -86,7 +86,7 @@ class Runner:
         return True
 
     def _meet(self, mutants: Sequence[Mutant], every: Sequence[pytest.Item], meets: Round) -> None:
-        """Let each mutant meet the tests of one round that cover it."""
+        """Run each mutant against the tests of one round that cover it."""
         known = _known()
         running: dict[int, tuple[Mutant, list[pytest.Item], int]] = {}
         for number, mutant in enumerate(mutants):
@@ -112,7 +112,7 @@ class Runner:
             self._killers[outcome.killed_by] = None
 
     def _settle(self, running: dict[int, tuple[Mutant, list[pytest.Item], int]]) -> None:
-        """Wait for one mutant's process, and keep what became of it."""
+        """Wait for one mutant's process, and save its outcome."""
         pid, status = os.wait()
         mutant, items, read_end = running.pop(pid)
         with os.fdopen(read_end) as reported:
@@ -124,7 +124,7 @@ class Runner:
         print(f"    {mutant.identity}: {killed_by or 'survived'}", flush=True)
 
     def _try(self, mutant: Mutant, items: Sequence[pytest.Item], coverages: dict[str, Coverage], write: int) -> int:
-        """Run the tests with the fault until one fails; its name is the last line that is written."""
+        """Run the tests with the mutant until one fails. That test's name is the last line written."""
         with applied(mutant):
             for item in items:
                 os.write(write, f"{item.nodeid}\n".encode())
@@ -140,7 +140,7 @@ class Runner:
     # --- coverage of tests ----------------------------------------------------------------------------------------
 
     def _coverage_of(self, items: Sequence[pytest.Item]) -> dict[str, Coverage]:
-        """Return what each test that passes runs of the modules: measured once for each file of tests."""
+        """Return the coverage of each passing test, which is measured once for each test file."""
         coverages: dict[str, Coverage] = {}
         for path in dict.fromkeys(item.path for item in items):
             if path not in self._coverage:
@@ -170,7 +170,7 @@ class Runner:
 
 
 def _known() -> dict[str, tuple[str, str]]:
-    """Return what became of mutants in earlier runs: the test that noticed, or "", and what that holds for."""
+    """Return the outcomes of earlier runs: the killing test, or "", and the digest of the tests that it applies to."""
     lines = _RESULTS.read_text().splitlines() if _RESULTS.exists() else []
     return {key: (killed_by, proof) for key, (killed_by, proof) in map(json.loads, lines)}
 
@@ -180,12 +180,12 @@ def _key(mutant: Mutant, tests_round: int) -> str:
 
 
 def _proof(killed_by: str, items: Sequence[pytest.Item]) -> str:
-    """Return the digest of the file with the test that noticed; of all files where none did."""
+    """Return the digest of the killing test's file, or of all test files if the mutant survived."""
     return _digest(*sorted({_file_digest(item.path) for item in items if killed_by in ("", item.nodeid)}))
 
 
 class _Tracing:
-    """Notes which lines of some modules this process runs."""
+    """Records which lines of the given modules this process runs."""
 
     def __init__(self, modules: Sequence[str]) -> None:
         self._modules = {str(path_of(module)): module for module in modules}
@@ -224,7 +224,7 @@ class _Tracing:
 
 
 def _covers(coverage: Coverage | None, mutant: Mutant) -> bool:
-    """Tell whether a test runs the changed line; after the function has changed, whether it runs the function."""
+    """Return whether a test runs the changed line, or, if the function has been edited since, the function."""
     if coverage is None:
         return False
     name, first, digest = _function_of(mutant)
@@ -235,7 +235,7 @@ def _covers(coverage: Coverage | None, mutant: Mutant) -> bool:
 
 
 def _has_code(mutant: Mutant) -> bool:
-    """Tell whether Python reports the changed line: it may be a later one of an expression that was folded."""
+    """Return whether Python traces the changed line, which it does not for later lines of a folded expression."""
     code = code_of(compile(path_of(mutant.module).read_text(), "", "exec"), mutant.function)
     return any(line == mutant.line for each in _nested(code) for _, _, line in each.co_lines())
 
@@ -245,7 +245,7 @@ def _has_code(mutant: Mutant) -> bool:
 
 @cache
 def _functions(module: str) -> list[tuple[str, int, int, str]]:
-    """Return name, first and last line, and digest of the functions of the module that no other function holds."""
+    """Return the name, first line, last line and digest of each function of the module that is not nested."""
     lines = path_of(module).read_text().splitlines()
     found = []
     for code in _outer(compile("\n".join(lines), "", "exec")):
@@ -272,7 +272,7 @@ def _function_of(mutant: Mutant) -> tuple[str, int, str]:
 def _outer(code: CodeType) -> Iterator[CodeType]:
     """Yield the functions of a module and of its classes."""
     for each in _constants(code):
-        if each.co_flags & 0x2:  # CO_NEWLOCALS: a function, and no class
+        if each.co_flags & 0x2:  # CO_NEWLOCALS marks a function, as opposed to a class.
             yield each
         else:
             yield from _outer(each)
@@ -292,7 +292,7 @@ def _constants(code: CodeType) -> list[CodeType]:
 
 
 def _forked(work: Callable[[int], int]) -> tuple[int, int]:
-    """Do ``work`` in a process of its own, silently; return its number, and a file to read what it tells."""
+    """Run ``work`` in a forked process without output. Return its PID, and a pipe from which to read its results."""
     read_end, write_end = os.pipe()
     pid = os.fork()
     if pid:
@@ -310,7 +310,7 @@ def _forked(work: Callable[[int], int]) -> tuple[int, int]:
 
 
 def _limit(seconds: float) -> None:
-    """End this process when it computes much longer than it should, takes up memory, or sleeps."""
+    """End this process if it uses too much CPU time or memory, or sleeps for too long."""
     used = resource.getrusage(resource.RUSAGE_SELF)
     enough = int(used.ru_utime + used.ru_stime + 2 * seconds) + _TIMEOUT_SECONDS
     resource.setrlimit(resource.RLIMIT_CPU, (enough, resource.RLIM_INFINITY))

@@ -52,7 +52,7 @@ CENTRAL: Final = (
     "refjs.storage.segments",
     "refjs.storage.segment_usage",
 )
-"""Messages, consumers, groups and files: what decides whether something is lost."""
+"""The modules for messages, consumers, Raft groups and files, which decide whether data is lost."""
 _VECTORS: Final = "conform/test_in_process.py::test_every_vector_passes_in_process"
 NEAR: Final = {
     "refjs.stream.": ("unit/stream", "properties/streams", "properties/test_stream_machine.py",
@@ -67,10 +67,10 @@ NEAR: Final = {
     "refjs.raft.": ("unit/raft", "properties/raft", "properties/test_raft_safety.py"),
     "refjs.storage.": ("unit/storage", "properties/storage", "properties/test_segments.py"),
 }  # fmt: skip
-"""The tests that are there for a package: its mutants meet them first."""
+"""The tests of each package, against which its mutants run first."""
 WIDE: Final = ("unit/stream", "unit/consumer", "unit/raft", "unit/storage", "unit/replica", "unit/jetstream",
                "unit/cluster", "properties", "models/test_pull_small.py", _VECTORS)  # fmt: skip
-"""What the others meet then."""
+"""The tests against which the surviving mutants run next."""
 EQUIVALENT: Final = Path(__file__).with_name("equivalent_mutants.txt")
 _MARKS: Final = "not slow and not flaky and not peer"
 _OPTIONS: Final = ("-q", "-s", "--assert=plain", "-p", "no:cacheprovider", "-p", "no:xdist", "-m", _MARKS)
@@ -146,7 +146,7 @@ def _is_near(module: str, path: Path) -> bool:
 
 
 def _free_processors() -> int:
-    """Return 2 where no other process works here, else 1."""
+    """Return 2 if the machine is idle and has several processors, and 1 otherwise."""
     return 2 if (os.cpu_count() or 1) > 1 and os.getloadavg()[0] < 1 else 1
 
 

@@ -1,6 +1,6 @@
-"""``python -m tests.tools.other_python``: prints an interpreter of another minor release that can run the simulator.
+"""``python -m tests.tools.other_python`` prints an interpreter of another minor release that can run the simulator.
 
-It gets an environment of its own in ``build``, with the packages that the simulator needs; where there is no other
+The interpreter gets its own environment in ``build``, with the packages that the simulator needs. If there is no other
 Python, nothing is printed.
 """
 
@@ -19,7 +19,7 @@ NEEDED: Final = ("simpy", "networkx", "msgspec", "numpy", "pyyaml")
 
 
 def find() -> str:
-    """Return the command of another minor release that has ``venv``, or nothing."""
+    """Return the command of another minor release that has ``venv``, or an empty string."""
     for name in filter(which, NAMES):
         reported = subprocess.run(
             [name, "-c", "import ensurepip, venv, sys; print(sys.version_info[1])"],
@@ -33,13 +33,13 @@ def find() -> str:
 
 
 def main() -> None:
-    """Make the environment ready, and print its interpreter."""
+    """Prepare the environment, and print its interpreter."""
     python, found = HOME / "bin" / "python", find()
     if not found:
         return
     if not python.exists():
         subprocess.run([found, "-m", "venv", "--clear", str(HOME)], check=True)
-    install = [str(python), "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]  # what it has it keeps
+    install = [str(python), "-m", "pip", "install", "--quiet", "--disable-pip-version-check"]  # Keeps installed ones.
     subprocess.run([*install, "-c", str(ROOT / "constraints.txt"), *NEEDED], check=True, stdout=sys.stderr)
     print(python)
 

@@ -43,7 +43,7 @@ def commands(readme: str) -> Iterator[str]:
 
 
 class Shell:
-    """One bash, fed a command at a time, whose output goes to ours."""
+    """A bash process that runs one command at a time, and whose output is copied to stdout."""
 
     def __init__(self, folder: Path, environment: dict[str, str]) -> None:
         self._process = subprocess.Popen(
@@ -80,7 +80,7 @@ class Shell:
             seen = (seen + text)[-1000:]
             if found := re.search(rf"\n{_DONE}(\d+)\n", seen):
                 return int(found[1])
-        return -1  # the shell itself is gone
+        return -1  # The shell itself has exited.
 
 
 def _arriving(stream: IO[bytes], deadline: float) -> Iterator[str]:

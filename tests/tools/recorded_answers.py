@@ -19,7 +19,7 @@ from sim.clients.scripts import Script, all_recorded
 
 
 def answers_to(trace: Trace) -> str:
-    """Return the digest of what refjs answers."""
+    """Return the digest of the responses of refjs."""
     return digest_of(_played(trace))
 
 

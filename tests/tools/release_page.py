@@ -44,7 +44,7 @@ def record_of(released: Sequence[str], failed: Mapping[str, object]) -> str:
 
 
 def current(record: str) -> str:
-    """Return the record without the vectors that are no longer there."""
+    """Return the record without the vectors that no longer exist."""
     known = json.loads(record)
     return record_of(known["released"], known["failed"])
 

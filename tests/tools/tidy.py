@@ -1,7 +1,7 @@
-"""House rules that no off-the-shelf linter states, each as a function from a source to its complaints.
+"""Project rules that no standard linter checks, each as a function from a source file to its complaints.
 
-The reasons stand in docs/contributing.md.  ``tests/test_tidy.py`` applies the rules to the repository, and to samples
-that break them.
+docs/contributing.md gives the reasons. ``tests/test_tidy.py`` applies the rules to the repository, and to samples that
+break them.
 """
 
 from __future__ import annotations
@@ -36,14 +36,14 @@ _CORE_PREFIXES: Final = tuple(f"refjs.{package}." for package in CORE_PACKAGES)
 FUNCTION_LINES_MAX: Final = 60
 FILE_LINES_MAX: Final = 800
 
-# mypyc rejects these, or accepts them and does something else.
+# mypyc rejects these, or compiles them to different behaviour.
 HOSTILE_NAMES: Final = frozenset({"cached_property", "runtime_checkable", "total_ordering", "deepcopy"})
 HOSTILE_MODULES: Final = frozenset({"copy", "pickle", "weakref"})
 CLASS_DECORATORS: Final = frozenset({"dataclass", "final", "unique", "mypyc_attr", "trait"})
 BASES_OF_EXCEPTIONS: Final = frozenset({"Exception", "ValueError", "IndexError", "LookupError", "UserWarning"})
 MARKER_BASES: Final = frozenset({"ABC", "Generic", "Protocol"})
 
-# I/O, the order of hashes, and reflection: none of them is a function of (state, event, now).
+# I/O, hash order and reflection are not functions of (state, event, now).
 IMPURE_CALLS: Final = frozenset(
     {"open", "print", "input", "eval", "exec", "hash", "id", "globals", "vars", "__import__"}
 )
@@ -53,7 +53,7 @@ Function = ast.FunctionDef | ast.AsyncFunctionDef
 
 @dataclass(frozen=True)
 class Source:
-    """One Python file: its name from the repository's root, and its text."""
+    """One Python file: its path relative to the repository's root, and its text."""
 
     name: str
     text: str
@@ -74,7 +74,7 @@ class Source:
         return any(self.name.startswith(f"refjs/{package}/") for package in CORE_PACKAGES)
 
     def complaint(self, node: ast.AST, text: str) -> str:
-        """Return ``text`` with the place of ``node``, as editors understand it."""
+        """Return ``text`` prefixed with the location of ``node``, in the form that editors understand."""
         return f"{self.name}:{getattr(node, 'lineno', 1)}: {text}"
 
 
@@ -111,13 +111,13 @@ def _functions(source: Source) -> list[Function]:
 
 
 def code_lines(node: Function) -> int:
-    """Return the length of a function, its docstring not counted."""
+    """Return the number of lines of a function, not counting its docstring."""
     first = node.body[1] if ast.get_docstring(node) and len(node.body) > 1 else node.body[0]
     return (node.end_lineno or 0) - first.lineno + 1
 
 
 def size(source: Source) -> Iterator[str]:
-    """A function fits a screen, a file fits a sitting."""
+    """Complain about a function or a file that is too long."""
     lines = source.text.count("\n")
     if lines > FILE_LINES_MAX:
         yield source.complaint(source.tree, f"{lines} lines, at most {FILE_LINES_MAX}")
@@ -127,23 +127,23 @@ def size(source: Source) -> Iterator[str]:
 
 
 def module_docstring(source: Source) -> Iterator[str]:
-    """A module says what it is and why; an empty file needs no words."""
+    """Complain about a module without a docstring, unless the file is empty."""
     if source.tree.body and not ast.get_docstring(source.tree):
         yield source.complaint(source.tree, "the module says nothing about itself")
 
 
 def test_docstring(source: Source) -> Iterator[str]:
-    """A test states its property in a sentence."""
+    """Complain about a test whose docstring does not state its property."""
     for function in _functions(source):
         if function.name.startswith("test_") and not (ast.get_docstring(function) or "").partition("\n")[0].strip():
             yield source.complaint(function, f"{function.name} does not state its property")
 
 
-# --- the public face of refjs, sim and models --------------------------------------------------------------------
+# --- the public API of refjs, sim and models ---------------------------------------------------------------------
 
 
 class Contracts:
-    """Which methods of which classes have a docstring: an override inherits the contract of its base."""
+    """Records which methods of each class have a docstring. An override inherits the docstring of its base."""
 
     def __init__(self, everything: list[Source]) -> None:
         self._bases: dict[str, list[str]] = {}
@@ -155,14 +155,14 @@ class Contracts:
                 self._documented.setdefault(node.name, set()).update(methods)
 
     def inherited(self, bases: list[str], method: str) -> bool:
-        """Tell whether one of ``bases``, or of theirs, documents ``method``."""
+        """Return whether one of ``bases``, or one of their own bases, documents ``method``."""
         return any(
             method in self._documented.get(base, set()) or self.inherited(self._bases.get(base, []), method)
             for base in bases
         )
 
     def missing(self, source: Source) -> Iterator[str]:
-        """Every public class and function has a sentence of contract."""
+        """Complain about each public class or function without a docstring."""
         yield from self._missing(source, source.tree.body, [])
 
     def _missing(self, source: Source, body: list[ast.stmt], bases: list[str]) -> Iterator[str]:
@@ -181,7 +181,7 @@ class Contracts:
 
 
 def floats(source: Source) -> Iterator[str]:
-    """Time is integer nanoseconds and sizes are integers; a float would round differently under load."""
+    """Complain about floats, which would round differently under load. Times in nanoseconds and sizes are integers."""
     for node in source.nodes:
         match node:
             case ast.Constant(value=float()) | ast.Name(id="float"):
@@ -193,7 +193,7 @@ def floats(source: Source) -> Iterator[str]:
 
 
 def impurity(source: Source) -> Iterator[str]:
-    """A step is a function of state, event and time alone, and types say all there is to say."""
+    """Complain about code that depends on more than state, event and time, or that bypasses the type checker."""
     for node in source.nodes:
         match node:
             case ast.Call(func=ast.Name(id=name)) if name in IMPURE_CALLS:
@@ -219,7 +219,7 @@ def _is_set(node: ast.expr) -> bool:
 
 
 def hostility(source: Source) -> Iterator[str]:
-    """Nothing that mypyc rejects, or accepts and changes."""
+    """Complain about constructs that mypyc rejects, or compiles to different behaviour."""
     for node in source.nodes:
         match node:
             case ast.Name(id=name) | ast.alias(name=name) if name in HOSTILE_NAMES:
@@ -257,11 +257,11 @@ def _hostile_class(node: ast.ClassDef) -> Iterator[str]:
                 pass
 
 
-# --- what stands outside of the core ---------------------------------------------------------------------------
+# --- outside the core ------------------------------------------------------------------------------------------
 
 
 def heirs(source: Source) -> Iterator[str]:
-    """Complain about a class outside of the core that inherits from one inside, which cannot be once it is compiled."""
+    """Complain about a class outside the core that inherits from a core class, which fails if the core is compiled."""
     core = {
         alias.asname or alias.name
         for node in source.nodes
@@ -275,7 +275,7 @@ def heirs(source: Source) -> Iterator[str]:
 
 
 def parted(everything: list[Source], compiled: frozenset[str]) -> Iterator[str]:
-    """Complain about a class that is compiled while its base is not, or the other way round: it could not be loaded."""
+    """Complain if only one of a class and its base is compiled, because such a class could not be loaded."""
     for source in everything:
         across = {
             alias.asname or alias.name
