@@ -28,7 +28,7 @@ from refjs.testing.peer import find_nats_server
 from tests.released_server import build_nats_server, numbers_of, release_of
 from tests.support import missing_tools
 
-# A limit in wall-clock time would fail a test because a machine is busy: it decides nothing about refjs.
+# A wall-clock deadline would fail tests on a busy machine, which says nothing about refjs.
 _COMMON: Final = settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])
 _SEEDED: Final = settings(parent=_COMMON, max_examples=100, derandomize=True)
 settings.register_profile("default", parent=_SEEDED)
@@ -39,8 +39,8 @@ _FIRST: Final = (Phase.explicit, Phase.generate)
 settings.register_profile("mutants", parent=_SEEDED, phases=_FIRST, report_multiple_bugs=False)
 settings.load_profile(os.environ.get("HYPOTHESIS_PROFILE", "default"))
 if settings().derandomize:
-    # Hypothesis also tries constants that it finds in the modules loaded so far: the same examples in each run means
-    # that they do not depend on what ran before in the same worker.
+    # Hypothesis also tries constants from the modules that are loaded so far. That is turned off, so that the examples
+    # do not depend on what ran earlier in the same worker.
     vars(providers)["is_local_module_file"] = lambda _path: False
 
 _COLLECTIONS: Final = (20_000, 10, 10)
@@ -61,7 +61,7 @@ CORE_IS_COMPILED = not str(refjs.types.units.__file__).endswith(".py")
 
 
 def pytest_report_header() -> str:
-    """Say which build of the core, and which peer, this run is about."""
+    """Report which build of the core and which nats-server this run uses."""
     return f"core: {'compiled' if CORE_IS_COMPILED else 'interpreted'}; nats-server: {find_nats_server() or 'none'}"
 
 
@@ -79,10 +79,10 @@ def _no_progress_lines(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Ask again, up to twice, where released servers or real sockets take part.
+    """Retry a failed test up to twice if it uses nats-server or real sockets.
 
-    Their threads, and how busy the machine is, may decide one answer, but not three; the summary counts who was asked
-    again.  What runs in virtual time is never asked again: it answers the same.
+    Threads and machine load may cause one failure, but not three. The summary counts the retries. Tests in virtual time
+    are deterministic, so they are never retried.
 
     Also mark the comparisons with nats-server as ``long``, so that CI runs them once, against the newest release.
     """
@@ -94,7 +94,7 @@ def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:
-    """Have the newest nats-server built where a chosen test needs it; else the tests make do with an older one."""
+    """Build the newest nats-server if a selected test needs it. If that fails, the tests use an older one."""
     if shutil.which("go") and any(item.get_closest_marker("peer") for item in session.items):
         error_text = build_nats_server()
         if error_text:
@@ -131,7 +131,7 @@ def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Remember who has failed, be it only at first."""
+    """Record that a test has failed, even if a retry passes."""
     report = yield
     if report.failed:
         item.stash[_HAS_FAILED] = True
@@ -140,10 +140,10 @@ def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestR
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object]:
-    """Collect what a test that failed has left open, and tell nobody: no later test is to answer for it."""
+    """Silently collect the resources that a failed test left open, so that no later test is blamed for them."""
     done = yield
     if _HAS_FAILED in item.stash:
-        for name in ("last_type", "last_value", "last_traceback"):  # which hold its frames
+        for name in ("last_type", "last_value", "last_traceback"):  # These hold the test's frames.
             vars(sys).pop(name, None)
         reported, sys.unraisablehook = sys.unraisablehook, lambda _unraisable: None
         with warnings.catch_warnings():
@@ -155,7 +155,7 @@ def pytest_runtest_protocol(item: pytest.Item) -> Generator[None, object, object
 
 @pytest.fixture(scope="session")
 def nats_server_binary() -> Path:
-    """The released nats-server; skips or fails, as the marker ``peer`` does, where there is none."""
+    """The released nats-server. If there is none, the test is skipped or fails, as with the marker ``peer``."""
     binary = find_nats_server()
     if binary is None:
         (pytest.fail if PEERS_REQUIRED else pytest.skip)(NO_PEER)

@@ -30,9 +30,9 @@ _BUILD_SECONDS: Final = 900
 
 
 def build_nats_server() -> str:
-    """Build the release into the user's cache unless it is there; return why it cannot be had, or nothing.
+    """Build the release into the user's cache unless it is there. Return the reason for a failure, or "".
 
-    Workers that ask at once wait for the first.
+    Workers that call this at the same time wait for the first one.
     """
     target = built_nats_server()
     if target.exists():
@@ -50,14 +50,14 @@ def build_nats_server() -> str:
 
 @cache
 def release_of(binary: Path) -> tuple[int, ...]:
-    """Return the numbers of the release that ``binary`` is."""
+    """Return the version of ``binary`` as numbers."""
     said = subprocess.run([binary, "--version"], capture_output=True, text=True, timeout=60, check=True).stdout
     return numbers_of(said.rpartition("v")[2].strip())
 
 
 @cache
 def followed() -> Profile:
-    """Return the profile of the nats-server that tests compare with; ask in tests only, before which it is built."""
+    """Return the profile of the nats-server that tests compare with. Call it only in a test, after the build."""
     binary = find_nats_server()
     release = ".".join(map(str, release_of(binary))) if binary is not None else ""
     return profile(release) if release in RELEASES else DEFAULT

@@ -1,4 +1,4 @@
-"""The documentation names what exists: pages, sections, modules, classes and current figures."""
+"""The pages, sections, modules and classes that the documentation names exist, and its figures are current."""
 
 from __future__ import annotations
 
@@ -27,14 +27,14 @@ _ANCHOR: Final = re.compile(r'<a id="([^"]+)">')
 
 @cache
 def anchors(page: Path) -> frozenset[str]:
-    """Return what a link may name in ``page``: its headings, as GitHub turns them into anchors, and explicit ones."""
+    """Return the anchors of ``page``: those that GitHub makes from its headings, and the explicit ones."""
     text = page.read_text(encoding="utf-8")
     found = (re.sub(r"[^\w\- ]", "", heading.lower()).replace(" ", "-") for heading in _HEADING.findall(text))
     return frozenset([*found, *_ANCHOR.findall(text)])
 
 
 def broken_links(page: Path) -> Iterator[str]:
-    """Yield each link of ``page`` that leads to no file, or to no section of one."""
+    """Yield each link of ``page`` whose file or section does not exist."""
     text = _FENCED.sub("", page.read_text(encoding="utf-8"))
     for target, anchor in _LINK.findall(text):
         path = (page.parent / target).resolve() if target else page
@@ -43,13 +43,13 @@ def broken_links(page: Path) -> Iterator[str]:
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: page.relative_to(ROOT).as_posix())
-def test_links_lead_somewhere(page: Path) -> None:
-    """Every link to a file of the repository finds the file, and the section that it names."""
+def test_links_point_to_existing_files_and_sections(page: Path) -> None:
+    """Every link to a file of the repository points to an existing file and section."""
     assert list(broken_links(page)) == []
 
 
-def test_paths_exist() -> None:
-    """Every file or folder of the source tree that a page names in backticks is there."""
+def test_paths_named_in_the_docs_exist() -> None:
+    """Every file or folder of the source tree that a page names in backticks exists."""
     named = {
         (page.relative_to(ROOT).as_posix(), path)
         for page in PAGES
@@ -77,7 +77,7 @@ def is_defined(folder: Path, parts: list[str]) -> bool:
     return module.is_file() and set(parts[is_module:]) <= set(re.findall(r"\w+", module.read_text(encoding="utf-8")))
 
 
-def test_docstrings_name_what_exists() -> None:
+def test_paths_and_modules_named_in_docstrings_exist() -> None:
     """Every path and every dotted module name in a docstring of the source exists."""
     stale = [
         (source.name, name)
@@ -99,13 +99,13 @@ def classes(*folders: str) -> frozenset[str]:
 
 
 @pytest.mark.parametrize("page", ["architecture.md", "glossary.md"])
-def test_classes_are_where_the_page_says(page: str) -> None:
-    """Each class that the page names is there, and in a row of a table in a package that the row names."""
+def test_documented_classes_exist_in_the_named_packages(page: str) -> None:
+    """Each class that the page names exists. In a table row, it is in one of the packages that the row names."""
     wrong = []
     for line in (ROOT / "docs" / page).read_text(encoding="utf-8").splitlines():
         packages = re.findall(r"`((?:refjs|sim|models)/[\w/]*)`", line) if line.startswith("|") else []
         cells = line.split("|")
-        beside = "|".join(cells[:-2]) if packages else ""  # the last column speaks of others, too
+        beside = "|".join(cells[:-2]) if packages else ""  # The last column also mentions other packages.
         for name in re.findall(r"`([A-Z]\w*[a-z]\w*)`", line):
             there = classes(*packages) if f"`{name}`" in beside else classes("refjs", "sim", "models")
             if name not in there:
@@ -113,6 +113,6 @@ def test_classes_are_where_the_page_says(page: str) -> None:
     assert wrong == []
 
 
-def test_headline_figures_are_those_of_the_pages() -> None:
-    """README.md shows the figures that the measured tables have now: ``python -m benchmarks.generated`` writes them."""
+def test_readme_figures_match_the_measured_tables() -> None:
+    """README.md shows the current figures of the measured tables. ``python -m benchmarks.generated`` updates it."""
     assert headlines(ROOT) in (ROOT / "README.md").read_text(encoding="utf-8")

@@ -1,4 +1,4 @@
-"""The repository keeps its house rules, and the rules notice what breaks them."""
+"""The repository keeps the project's code rules, and each rule detects code that breaks it."""
 
 from __future__ import annotations
 
@@ -25,52 +25,52 @@ Rule = Callable[[Source], Iterator[str]]
 
 
 def broken(rule: Rule, files: list[Source]) -> str:
-    """Return what ``rule`` complains about, a line each."""
+    """Return the complaints of ``rule``, one per line."""
     return "\n".join(error_text for source in files for error_text in rule(source))
 
 
 @pytest.mark.parametrize("rule", [tidy.size, tidy.module_docstring], ids=lambda rule: rule.__name__)
-def test_every_file(rule: Rule) -> None:
-    """Files and functions are short, and every module says what it is."""
+def test_files_are_short_and_have_a_module_docstring(rule: Rule) -> None:
+    """Files and functions are short, and every module has a docstring."""
     assert broken(rule, ALL) == ""
 
 
 @pytest.mark.parametrize("rule", [tidy.floats, tidy.impurity, tidy.hostility], ids=lambda rule: rule.__name__)
-def test_the_core(rule: Rule) -> None:
-    """The core has integers only, is a function of its arguments, and stays compilable."""
+def test_core_has_no_floats_impurity_or_uncompilable_code(rule: Rule) -> None:
+    """The core uses only integers, depends only on its arguments, and can be compiled."""
     assert broken(rule, CORE) == ""
 
 
 def test_nothing_outside_inherits_from_the_core() -> None:
-    """A class that is interpreted has no base that may be compiled."""
+    """No interpreted class has a base that may be compiled."""
     assert broken(tidy.heirs, [source for source in ALL if not source.is_core]) == ""
 
 
 def test_classes_and_their_bases_are_compiled_together() -> None:
-    """What pyproject.toml leaves interpreted has no base, and is no base, of a class that is compiled."""
+    """No class that pyproject.toml leaves interpreted is a base or a subclass of a compiled class."""
     assert list(tidy.parted(SHIPPED, frozenset(core_modules()))) == []
     sample = Source("refjs/types/sample.py", "from refjs.account.account import Account\nclass A(Account): ...")
     assert len(list(tidy.parted([sample], frozenset({sample.name})))) == 1
 
 
-def test_public_names_have_a_contract() -> None:
+def test_public_classes_and_functions_have_docstrings() -> None:
     """Every public class and function of refjs, sim and models has a docstring, its own or its base's."""
     assert broken(Contracts(SHIPPED).missing, SHIPPED) == ""
 
 
-def test_tests_state_their_property() -> None:
-    """Every test says in a sentence what holds."""
+def test_every_test_has_a_docstring() -> None:
+    """Every test has a docstring that states its property."""
     assert broken(tidy.test_docstring, sources("tests")) == ""
 
 
-def test_nothing_points_into_one_machine() -> None:
-    """No text names a path that exists on its author's machine only."""
+def test_no_file_contains_a_machine_specific_path() -> None:
+    """No file names a path that exists only on its author's machine."""
     paths = [path for pattern in TEXTS for path in ROOT.rglob(pattern) if not BUILT & set(path.relative_to(ROOT).parts)]
     found = [str(path.relative_to(ROOT)) for path in paths if OF_ONE_MACHINE.search(path.read_text())]
     assert found == []
 
 
-def test_configuration_lists_the_rooms_of_the_core() -> None:
+def test_pyproject_lists_the_core_packages_consistently() -> None:
     """The lists of core packages in pyproject.toml agree with one another and with the folders."""
     config = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]
     contracts = {contract["id"]: contract for contract in config["importlinter"]["contracts"]}
@@ -120,13 +120,13 @@ SAMPLES: Final = [
 
 
 @pytest.mark.parametrize(("rule", "text", "complaint"), SAMPLES, ids=[f"{n}-{s[2]}" for n, s in enumerate(SAMPLES)])
-def test_a_rule_notices_what_breaks_it(rule: Rule, text: str, complaint: str) -> None:
+def test_each_lint_rule_flags_its_bad_sample(rule: Rule, text: str, complaint: str) -> None:
     """Every rule complains about a sample that breaks it."""
     assert complaint in broken(rule, [Source("refjs/types/sample.py", text)])
 
 
-def test_a_rule_leaves_good_code_alone() -> None:
-    """No rule complains about code that keeps them all, an override without a docstring of its own among it."""
+def test_lint_rules_accept_good_code() -> None:
+    """No rule complains about valid code, including an override without its own docstring."""
     good = Source(
         "refjs/types/sample.py",
         "'''A module.'''\n"
@@ -139,6 +139,6 @@ def test_a_rule_leaves_good_code_alone() -> None:
     assert [broken(rule, [good]) for rule in [*rules, Contracts([good]).missing]] == [""] * 6
 
 
-def test_the_core_is_there() -> None:
-    """The rules above look at files: an empty list would keep every rule."""
+def test_lint_rules_see_every_core_package() -> None:
+    """The rules above see files from every core package. An empty list of files would pass every rule."""
     assert {Path(source.name).parts[1] for source in CORE} == set(CORE_PACKAGES)

@@ -48,7 +48,7 @@ def check_transcript(transcript: str, folder: Path) -> None:
     assert re.fullmatch(pattern, printed), f"the page shows:\n{transcript}\nbut the command printed:\n{printed}"
 
 
-def test_every_command_is_accepted() -> None:
+def test_every_documented_command_parses() -> None:
     """Each ``refjs`` command in a code block uses only existing subcommands and options."""
     text = "".join(block for page in PAGES for block in blocks(page, "(?:sh|console)"))
     commands = re.findall(r"(?m)^(?:\$ )?(refjs [^#>\n]*)", text)
@@ -78,7 +78,7 @@ def test_the_python_example_runs(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_the_simulator_tutorial(tmp_path: Path) -> None:
+def test_simulator_tutorial_output_matches_the_page(tmp_path: Path) -> None:
     """The commands in the simulator tutorial print the output that the page shows."""
     (plan,) = blocks("simulator.md", "yaml")
     (tmp_path / "plan.yaml").write_text(plan, encoding="utf-8")
@@ -87,14 +87,14 @@ def test_the_simulator_tutorial(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-def test_the_conformance_tutorial(tmp_path: Path) -> None:
+def test_conformance_tutorial_output_matches_the_page(tmp_path: Path) -> None:
     """The server with an injected bug produces the deviation that the page shows."""
     (transcript,) = blocks("conformance.md", "console")
     check_transcript(transcript, tmp_path)
 
 
 @pytest.mark.slow
-def test_the_failing_seed_guide(tmp_path: Path) -> None:
+def test_failing_seed_guide_output_matches_the_page(tmp_path: Path) -> None:
     """The commands before the debugger session print the output that the page shows."""
     *before_diff, diff, _debugger = blocks("failing-seed.md", "console")
     for transcript in before_diff:
