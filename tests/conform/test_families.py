@@ -41,7 +41,7 @@ def test_titles_are_sentences() -> None:
 
 @pytest.mark.long
 def test_old_release_gets_no_cases_for_newer_features() -> None:
-    """An old release gets no cases for features that were added later, and the newest release gets all cases."""
+    """An old release gets no cases for features that were added later, so it has fewer cases than the newest."""
     old, new = profile("2.10.25"), profile("2.15.3")
     assert all(needed_level(case.trace) == 0 for case in cases(old))
     assert 0 < len(list(cases(old))) < len(list(cases(new)))

@@ -267,7 +267,7 @@ def test_connect_and_disconnect_events_match_nats_server(pair: Pair) -> None:
 @pytest.mark.req("EVT-SYS-005")
 @pytest.mark.long
 def test_statsz_event_has_the_same_fields(pair: Pair) -> None:
-    """A server publishes its statistics periodically, starting soon after a client subscribes."""
+    """A server publishes its statistics soon after a client subscribes."""
     for _, system, _, server_id in pair:
         system.subscribe(f"$SYS.SERVER.{server_id}.STATSZ")
     real, ours = (each.system.await_message(".STATSZ")[0] for each in pair)

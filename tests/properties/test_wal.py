@@ -109,7 +109,7 @@ def test_checkpoint_damaged_beyond_parity_repair_is_reported() -> None:
 
 
 def test_version_1_log_is_readable_and_appendable() -> None:
-    """A file without parity data counts as intact, and gets parity data at the next reset."""
+    """A file without parity data counts as intact, and can be appended to."""
     head = Struct("<4sIQQI").pack(b"rjwl", 1, 7, 5, crc32(b"state"))
     disk = MemoryDisk()
     disk.replace(NAME, head + crc32(head).to_bytes(4, "little") + b"state" + pack(7, b"one"))
@@ -183,7 +183,7 @@ def test_missing_file_is_distinguished_from_an_existing_log() -> None:
 
 
 def test_damaged_log_is_copied_aside_before_truncation() -> None:
-    """Truncating or resetting a damaged log keeps its unreadable content under another name."""
+    """Truncating a damaged log keeps its unreadable content under another name."""
     disk = written([b"one", b"two", b"three"])
     broken = bytearray(disk.read(NAME))
     broken[-20 - len(b"three") - OVERHEAD + 18] ^= 1

@@ -45,7 +45,7 @@ def test_the_list_names_every_scenario(capsys: pytest.CaptureFixture[str]) -> No
 
 
 def test_list_command_imports_no_heavy_modules() -> None:
-    """``list`` finishes in half a second, because it skips the slow imports that only runs and pictures need."""
+    """``list`` skips the slow imports that only runs and pictures need."""
     program = (
         "import sys; from refjs.cli.main import main; main(['sim', 'list']); "
         "print({'matplotlib', 'networkx', 'numpy', 'sim.commands.plan_commands'} & {*sys.modules})"

@@ -202,7 +202,7 @@ def test_account_deletion_requests_match_nats_server(tmp_path: Path, *, hard: bo
 @pytest.mark.req("EVT-REQ-006", "CFG-TOP-008")
 @pytest.mark.parametrize("kind", [ResolverKind.MEMORY, ResolverKind.CACHE])
 def test_memory_and_cache_resolvers_answer_like_nats_server(kind: ResolverKind, tmp_path: Path) -> None:
-    """A memory resolver updates only accounts in use, and a cache lists its JWTs. Neither serves other servers."""
+    """A memory resolver updates only accounts in use. Neither it nor a cache serves other servers."""
     site = Site(kind, tmp_path)
     a, b = site.a.public, site.b.public
     requests = [

@@ -184,7 +184,7 @@ def test_server_in_lame_duck_mode_keeps_its_routes(kind: type[RefjsServer | Real
 
 @pytest.mark.peer
 def test_route_from_nats_server_is_rejected_with_the_reason(cluster: ClusterProcesses) -> None:
-    """A route between a nats-server and refjs is rejected in either direction, and nats-server is told why."""
+    """A route from nats-server to refjs is rejected, and nats-server is told why."""
     reason = "refjs forms clusters with refjs servers only, not with nats-server"
     flags = ["--cluster_name", "test", "--cluster", "nats://127.0.0.1:-1", "--routes", cluster.routes]
     with RealServer(*flags, jetstream=False) as unknown:

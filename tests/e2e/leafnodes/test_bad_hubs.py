@@ -65,7 +65,7 @@ async def served(leaf: RefjsSide) -> None:
 @pytest.mark.req("LEAF-RMT-001", "LEAF-RMT-002")
 @pytest.mark.parametrize("name", BEHAVIOURS)
 def test_leaf_keeps_serving_if_its_remote_is_not_a_hub(name: str) -> None:
-    """The first failure is logged, the leaf tries again, and its clients are unaffected."""
+    """The first failure is logged, and the leaf's clients are unaffected."""
     scheme, behaviour = BEHAVIOURS[name]
     with peer(behaviour) as port:
         remote = f'{{url: "{scheme}://127.0.0.1:{port}", first_info_timeout: "200ms"}}'

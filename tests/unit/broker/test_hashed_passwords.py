@@ -73,6 +73,7 @@ def test_failed_password_check_closes_the_connection() -> None:
     effects = talk.broker.step(PasswordChecked(ONE, matches=False), 0)
     assert Send(ONE, b"-ERR 'Authorization Violation'\r\n") in effects
     assert CloseConnection(ONE, "Authentication Failure") in effects
+    assert "PONG" not in repr(effects)
 
 
 @pytest.mark.req("PRO-AUT-002", "PRO-AUT-013")

@@ -159,7 +159,7 @@ def test_leaf_does_not_forward_between_its_two_hubs() -> None:
 @pytest.mark.req("LEAF-INT-003")
 @pytest.mark.parametrize("asked_by_leaf", [True, False])
 def test_isolated_leaf_gets_no_interest_from_other_leafs(*, asked_by_leaf: bool) -> None:
-    """An isolated leaf receives only the interest of the hub's clients. Other leaf nodes still receive its interest."""
+    """An isolated leaf receives only the interest of the hub's clients, and not that of other leaf nodes."""
     net = Net()
     hub = net.server("hub", leaf=replace(OF_LEAF_PORT, isolate=not asked_by_leaf))
     other, alone = net.server("other"), net.server("alone")

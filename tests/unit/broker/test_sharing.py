@@ -96,10 +96,11 @@ def test_account_without_imports_or_exports_has_no_sharing_state() -> None:
     """An account that shares nothing has no cross-account routes, even if other accounts share."""
     other = AccountConfig("O", users=(UserConfig("o", "o"),))
     server = VirtualServer(BrokerOptions(security=SecurityConfig(accounts=(_A, _B, other)), jetstream=False))
-    o = enter(server, "o", "SUB x 1", "PUB x 0", "")
+    o = enter(server, "o", "SUB x 1")
+    o.send(b"PUB x 0\r\n\r\n")
     account = server.broker.accounts.by_name["O"]
 
-    assert o.receive() == b""
+    assert o.receive() == b"MSG x 1 0\r\n\r\n"
     assert (account.mappings, account.links, account.service_routes) == (None, None, None)
     assert account.route(b"x").cross_account is None
     assert not account.route(b"x").spreads

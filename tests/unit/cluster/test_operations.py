@@ -176,7 +176,7 @@ SECURITY: Final = SecurityConfig(
 
 @pytest.mark.req("CLU-MET-006", "CLU-MET-007", "CLU-MET-009")
 def test_removed_dead_server_can_rejoin_after_five_minutes() -> None:
-    """A removed server's streams move to other servers. After five minutes it may rejoin and catch up."""
+    """A removed server's streams move to other servers. After five minutes it may rejoin."""
     net = cluster(size=4, security=SECURITY)
     client, admin = net.connect("n1", "a"), net.connect("n1", "s")
     create(client, num_replicas=3)

@@ -189,7 +189,7 @@ def test_update_takes_effect_even_if_the_stream_leader_dies(net: ClusterNet, cli
 
 
 def test_concurrent_updates_converge_on_one_config(net: ClusterNet, clients: list[Client]) -> None:
-    """After concurrent updates, the one that was committed last is in force on all servers."""
+    """After concurrent updates, all servers report the same configuration."""
     create(clients[0])
     for limit in range(1, 8):
         ask(clients[limit % 3], "STREAM.UPDATE.S", {**CONFIG, "max_msgs": limit})

@@ -332,7 +332,7 @@ def test_a_crash_while_a_segment_is_emptied_loses_nothing() -> None:
 
 
 def test_stream_in_the_first_store_format_is_migrated() -> None:
-    """A stream that an earlier version kept in one file is migrated once, and the file is removed."""
+    """A stream that an earlier version kept in one file keeps its messages after the migration."""
     disk = MemoryDisk()
     old, _ = DurableLog.open(disk, "streams/S.log", GroupCodec())
     for number in range(1, 5):

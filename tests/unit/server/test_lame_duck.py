@@ -77,7 +77,7 @@ def test_jetstream_keeps_working_in_lame_duck_mode() -> None:
 
 
 def test_clients_are_closed_after_the_grace_period() -> None:
-    """Clients are closed after the grace period, in any order, at 50% to 100% of an even spacing."""
+    """Clients are closed after the grace period, in any order."""
     limits = Limits(lame_duck_grace_period=100 * MILLISECOND, lame_duck_duration=700 * MILLISECOND)
     with Serving(ServerOptions(limits=limits)) as serving:
         clients = [join(serving, 0) for _ in range(4)]

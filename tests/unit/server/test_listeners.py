@@ -59,7 +59,7 @@ def test_listeners_accept_connections_on_their_reported_addresses(host: str) -> 
 
 @pytest.mark.req("CFG-WS-001")
 def test_websocket_port_in_use_fails_startup() -> None:
-    """If the WebSocket port is in use, the client port is released and the error has nats-server's text."""
+    """If the WebSocket port is in use, the error has nats-server's text."""
     with socket.create_server((HOST, 0)) as taken:
         port = taken.getsockname()[1]
         with pytest.raises(StartError) as refused:

@@ -178,7 +178,8 @@ def test_protocol_violation_closes_only_the_offending_connection(tmp_path: Path)
         healthy[1].close()
 
     events = play(tmp_path, scenario).broker.events
-    assert [event.conn for event in events if isinstance(event, ConnectionClosed)][:1] == [ConnId(2)]
+    closed = [event.conn for event in events if isinstance(event, ConnectionClosed)]
+    assert (closed[0], closed.count(ConnId(2))) == (ConnId(2), 1)
 
 
 def test_tcp_reset_is_reported_as_a_closed_connection(tmp_path: Path) -> None:
@@ -296,7 +297,7 @@ def test_broker_and_connection_log_lines_are_written(tmp_path: Path) -> None:
 
 
 def test_broker_assertion_failure_is_reported_once(tmp_path: Path) -> None:
-    """After a failed assertion, no client is answered, and the failure is reported once."""
+    """A failed assertion is reported once, although further input arrives."""
 
     async def scenario(harness: Harness) -> None:
         reader, writer = await harness.connect()

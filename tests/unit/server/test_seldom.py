@@ -38,7 +38,7 @@ def imported(log: str) -> list[str]:
 
 
 def test_plain_server_imports_no_tls_or_websocket_libraries() -> None:
-    """A server starts without the TLS and WebSocket libraries, and loads them when they are first used."""
+    """A server starts without the TLS and WebSocket libraries."""
     program = PROGRAM.format(libraries=LIBRARIES)
     run = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True)
     assert run.stdout.splitlines() == ["[]", "[]"]

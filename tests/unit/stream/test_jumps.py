@@ -50,7 +50,9 @@ def test_deleted_list_of_a_huge_gap_is_truncated() -> None:
     spread(store, 3, 5, 9)
     assert [*chain.from_iterable(MissingSeqs(store).parts())] == [4, 6, 7, 8]
     spread(store, FAR)
-    assert [*chain.from_iterable(MissingSeqs(store).parts())][:6] == [4, 6, 7, 8, 10, 11]
+    listed = [*chain.from_iterable(MissingSeqs(store).parts())]
+    assert listed[:6] == [4, 6, 7, 8, 10, 11]
+    assert listed[-1] < FAR - 1
 
 
 def test_sequence_gaps_are_dropped_with_their_messages() -> None:

@@ -109,7 +109,7 @@ def test_lowered_max_msgs_or_max_bytes_is_enforced_incrementally(limit: dict[str
 @pytest.mark.req("STR-LIM-003", "STR-UPD-007")
 @pytest.mark.parametrize("storage", ["memory", "file"])
 def test_lowered_per_subject_limit_is_enforced_incrementally(storage: str) -> None:
-    """The newest messages of each subject stay, and those that arrive meanwhile count towards the limit."""
+    """The newest messages of each subject stay, and each turn removes only a few of the others."""
     server, client = _filled(storage)
     config = {"name": "S", "subjects": ["s.*"], "storage": storage, "max_msgs_per_subject": 100}
     seen, _ = _watch(server, client, "UPDATE", config)

@@ -83,7 +83,7 @@ def test_messages_expire_only_as_the_clock_is_advanced() -> None:
 
 
 def test_client_that_ignores_pings_is_closed() -> None:
-    """A client that answers no PING is closed after the configured number of intervals."""
+    """A client that answers no PING is closed within ten intervals."""
     server = VirtualServer(BrokerOptions(ping_interval=MINUTE, ping_max=2))
     client = joined(server)
     server.advance(10 * MINUTE)

@@ -108,7 +108,7 @@ def test_full_cluster_restart_preserves_streams_and_consumers() -> None:
 
 
 def test_restart_does_not_repeat_old_advisories() -> None:
-    """A restarted cluster does not announce earlier creations or updates again, or answer earlier requests."""
+    """A restarted cluster does not announce earlier creations or updates again."""
     net = cluster()
     client = fill(net, 1)
     client.api("STREAM.UPDATE.S", {"name": "S", "subjects": ["s"], "num_replicas": 3, "max_msgs": 9})
