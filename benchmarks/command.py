@@ -32,7 +32,7 @@ from refjs.testing.peer import RefjsServer, ServerNotReadyError, ServerProcess, 
 
 SubParsers: TypeAlias = "argparse._SubParsersAction[argparse.ArgumentParser]"  # noqa: SLF001 (it has no public name)
 
-PAGE: Final = ROOT / "docs" / "benchmarks.md"
+PAGE: Final = ROOT / "docs" / "evidence" / "benchmarks.md"
 REFERENCE: Final = "nats-server"
 _REPETITIONS: Final = 5
 _QUICK_REPETITIONS: Final = 1

@@ -21,7 +21,7 @@ from benchmarks.cases import ROOT
 from refjs.raft import node
 from sim.cluster.many_servers import RATE, LargeCluster, StepCost
 
-PAGE: Final = ROOT / "docs" / "cluster-costs.md"
+PAGE: Final = ROOT / "docs" / "evidence" / "cluster-costs.md"
 SIZES: Final = ((3, 10), (3, 100), (10, 100), (30, 300), (100, 1_000))
 _MEBIBYTE: Final = 1024
 

@@ -1,6 +1,6 @@
 """refjs: a formally tested reference implementation of NATS JetStream.
 
-``docs/architecture.md`` describes how the refjs packages are organized into layers. A package may import only from
+``docs/internals/README.md`` describes how the refjs packages are organized into layers. A package may import only from
 packages in lower layers.
 """
 

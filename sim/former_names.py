@@ -92,7 +92,8 @@ class _Loader(InspectLoader):
         self._spec: ModuleSpec | None = None
 
     def create_module(self, spec: ModuleSpec) -> ModuleType:
-        message = f"{spec.name} has moved: import from {self._home.offered or self._home.module} (docs/python-api.md)"
+        home = self._home.offered or self._home.module
+        message = f"{spec.name} has moved: import from {home} (docs/reference/python-api.md)"
         warnings.warn(message, DeprecationWarning, stacklevel=2)
         module = import_module(self._home.module)
         self._spec = module.__spec__

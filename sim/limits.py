@@ -1,4 +1,7 @@
-"""The types and valid ranges of the numbers and names in a plan. The limits in docs/plans.md come from these types."""
+"""The types and valid ranges of the numbers and names in a plan.
+
+The limits in docs/study-failures/plans.md come from these types.
+"""
 
 from __future__ import annotations
 

@@ -87,7 +87,7 @@ def test_paths_and_modules_named_in_docstrings_exist() -> None:
         for name in stale_references(str(node.value.value))
     ]
     assert stale == []
-    sample = "``storage.usage``, ``refjs.raft.following``, docs/gone.md, ``refjs.raft.node.Raft``, docs/plans.md."
+    sample = "``storage.usage``, ``refjs.raft.following``, docs/gone.md, ``refjs.raft.node.Raft``, docs/README.md."
     assert sorted(stale_references(sample)) == ["docs/gone.md", "refjs.raft.following", "storage.usage"]
 
 
@@ -98,7 +98,7 @@ def classes(*folders: str) -> frozenset[str]:
     return frozenset(name for path in paths for name in _CLASS.findall(path.read_text(encoding="utf-8")))
 
 
-@pytest.mark.parametrize("page", ["architecture.md", "glossary.md"])
+@pytest.mark.parametrize("page", ["internals/README.md", "reference/glossary.md"])
 def test_documented_classes_exist_in_the_named_packages(page: str) -> None:
     """Each class that the page names exists. In a table row, it is in one of the packages that the row names."""
     wrong = []

@@ -18,9 +18,9 @@ from tests.tools.tidy import ROOT
 
 DOCS: Final = ROOT / "docs"
 PAGES: Final = sorted(
-    page.name
-    for pattern in ("simulator*", "conformance*", "models*", "failing-seed")
-    for page in DOCS.glob(f"{pattern}.md")
+    page.relative_to(DOCS).as_posix()
+    for folder in ("study-failures", "test-an-implementation", "evidence", "internals")
+    for page in (DOCS / folder).glob("*.md")
 )
 
 
@@ -58,13 +58,15 @@ def test_every_documented_command_parses() -> None:
 
 def test_the_example_vector_passes(tmp_path: Path) -> None:
     """The example on the page about the vector format passes on refjs."""
-    (vector,) = blocks("vector-format.md", "json")
+    (vector,) = blocks("test-an-implementation/vectors.md", "json")
     (tmp_path / "mine.json").write_text(vector, encoding="utf-8")
     assert main(["conform", "run", "in-process", "--file", str(tmp_path / "mine.json")]) == 0
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("plan", [plan for plan in blocks("simulator-plans.md", "yaml") if "scenario:" in plan])
+@pytest.mark.parametrize(
+    "plan", [plan for plan in blocks("study-failures/plans-and-campaigns.md", "yaml") if "scenario:" in plan]
+)
 def test_the_example_plans_pass(plan: str, tmp_path: Path) -> None:
     """Each complete plan in the guide runs without a violation."""
     (tmp_path / "plan.yaml").write_text(plan, encoding="utf-8")
@@ -74,29 +76,29 @@ def test_the_example_plans_pass(plan: str, tmp_path: Path) -> None:
 @pytest.mark.long
 def test_the_python_example_runs(tmp_path: Path) -> None:
     """The program that runs a simulation from Python prints the verdict ``ok``."""
-    assert run(["-c", blocks("simulator-scenarios.md", "python")[-1]], tmp_path).startswith("ok ")
+    assert run(["-c", blocks("study-failures/simulator-scenarios.md", "python")[-1]], tmp_path).startswith("ok ")
 
 
 @pytest.mark.long
 def test_simulator_tutorial_output_matches_the_page(tmp_path: Path) -> None:
     """The commands in the simulator tutorial print the output that the page shows."""
-    (plan,) = blocks("simulator.md", "yaml")
+    (plan,) = blocks("study-failures/README.md", "yaml")
     (tmp_path / "plan.yaml").write_text(plan, encoding="utf-8")
-    for transcript in blocks("simulator.md", "console"):
+    for transcript in blocks("study-failures/README.md", "console"):
         check_transcript(transcript, tmp_path)
 
 
 @pytest.mark.long
 def test_conformance_tutorial_output_matches_the_page(tmp_path: Path) -> None:
     """The server with an injected bug produces the deviation that the page shows."""
-    (transcript,) = blocks("conformance.md", "console")
+    (transcript,) = blocks("test-an-implementation/README.md", "console")
     check_transcript(transcript, tmp_path)
 
 
 @pytest.mark.slow
 def test_failing_seed_guide_output_matches_the_page(tmp_path: Path) -> None:
     """The commands before the debugger session print the output that the page shows."""
-    *before_diff, diff, _debugger = blocks("failing-seed.md", "console")
+    *before_diff, diff, _debugger = blocks("study-failures/failing-seed.md", "console")
     for transcript in before_diff:
         check_transcript(transcript, tmp_path)
     small = (tmp_path / "small.yaml").read_text(encoding="utf-8")

@@ -1,4 +1,4 @@
-"""A NATS server as a state machine that takes events and returns effects (see docs/embedding.md)."""
+"""A NATS server as a state machine that takes events and returns effects (see docs/reference/embedding.md)."""
 
 from refjs.broker import effects, events
 from refjs.broker.broker import Broker

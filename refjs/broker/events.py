@@ -1,7 +1,9 @@
-"""The connection, timer and disk events that an embedding application passes to a ``Broker`` (docs/embedding.md).
+"""The connection, timer and disk events that an embedding application passes to a ``Broker``.
 
 The events for configuration files, TLS and leaf nodes are specific to ``refjs serve``. ``refjs.engine.events`` defines
 the complete set of events.
+
+See docs/reference/embedding.md.
 """
 
 from refjs.engine.events import (

@@ -135,7 +135,7 @@ def why_not(ours: Hello, theirs: Hello) -> str:
     if not theirs.capabilities >= REQUIRED_CAPABILITIES:
         return (
             f'server "{theirs.name}" runs a version of refjs that is too old to form a cluster with "{ours.name}"; '
-            "stop all servers that are older than 0.2.0 and upgrade them (see docs/upgrading.md)"
+            "stop all servers that are older than 0.2.0 and upgrade them (see docs/run-the-server/upgrading.md)"
         )
     if theirs.cluster != ours.cluster and not (ours.dynamic or theirs.dynamic):
         return f'Rejecting connection, cluster name "{theirs.cluster}" does not match "{ours.cluster}"'

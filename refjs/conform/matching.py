@@ -4,8 +4,8 @@ A pattern is a JSON value. A scalar pattern must equal the actual value, and an 
 element. An object pattern matches any object that has the listed fields, even if that object has additional fields.
 
 In a pattern, an object whose keys all start with ``$`` is a set of operators, such as ``$regex``, and the actual value
-must satisfy all of them. docs/vector-format.md lists the pattern operators. The ``$as`` operator saves the matched
-value in a variable. This module does no I/O.
+must satisfy all of them. docs/test-an-implementation/vectors.md lists the pattern operators. The ``$as`` operator saves
+the matched value in a variable. This module does no I/O.
 """
 
 from __future__ import annotations

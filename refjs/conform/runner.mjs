@@ -1,4 +1,5 @@
-// Runs the test vectors described in docs/vector-format.md against a server. The runner needs only Node.js:
+// Runs the test vectors described in docs/test-an-implementation/vectors.md against a server.
+// The runner needs only Node.js:
 //   node runner.mjs nats://127.0.0.1:4222 [FILE or FOLDER ...]
 import { readFileSync, readdirSync, statSync } from "node:fs";
 import { createConnection } from "node:net";

@@ -1,8 +1,8 @@
 """Parses conformance test vectors, which are JSON files that follow ``vector.schema.json``.
 
 A test vector is a short protocol exchange with a server. The steps of a vector send data and expect responses on named
-connections. Each vector also lists the specification rules that it checks. docs/vector-format.md explains how to write
-a vector runner in any language.
+connections. Each vector also lists the specification rules that it checks. docs/test-an-implementation/vectors.md
+explains how to write a vector runner in any language.
 
 The JSON schema is the authoritative definition of the vector format. The dataclasses in this module use the field names
 and defaults of the JSON schema, and a test checks that the two agree. ``load`` reports an invalid file in one sentence

@@ -1,4 +1,4 @@
-"""Test servers with a clock that skips time, faults on command, and snapshots (docs/testing.md).
+"""Test servers with a clock that skips time, faults on command, and snapshots (docs/test-an-application/README.md).
 
 ``refjs serve --testing`` runs a ``Hub``, which hands out ``Sandbox`` objects. A sandbox is one test server: a
 standalone server or a cluster, with its own ports, clock and fault rules. Each of its servers is a ``Member``, which

@@ -1,6 +1,6 @@
 """The operations that start, list and end faults.
 
-The faults that affect whole servers have the same names as in the simulator's plans (docs/plans.md).
+The faults that affect whole servers have the same names as in the simulator's plans (docs/study-failures/plans.md).
 """
 
 from __future__ import annotations

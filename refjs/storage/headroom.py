@@ -1,4 +1,4 @@
-"""Keeps room on the disk for the writes that free space (STR-LIM-014, docs/durability.md).
+"""Keeps room on the disk for the writes that free space (STR-LIM-014, docs/run-the-server/durability.md).
 
 An entry is applied before it is written, so a failed write cannot be undone and stops JetStream. New messages are
 therefore refused while the disk still has a *margin* of free space. Acknowledgements, deletions and checkpoints use the

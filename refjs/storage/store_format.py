@@ -1,10 +1,12 @@
-"""The format version of a whole store, and the location of a standalone server's metadata log (docs/durability.md).
+"""The format version of a whole store, and the location of a standalone server's metadata log.
 
 A marker file names the store's format. Versions 0.1.0 and 0.2.0 know no marker, and would treat the logs of a later
 format as damaged. The marker is therefore named like a metadata log and a Raft log that are encrypted with an unknown
 key, which makes those versions refuse to start before they change any file.
 
 No file of the store is directly in its root directory, because nats-server deletes such files when it starts.
+
+See docs/run-the-server/durability.md.
 """
 
 from __future__ import annotations

@@ -5,7 +5,8 @@ server:
 
 - ``refjs_server``: a JetStream server on a free port, with an ``advance`` method that moves its clock forward.
 - ``refjs_sync`` and ``refjs_async``: a test server with a clock that real clients survive, faults and snapshots
-  (docs/testing.md). The marker ``refjs`` passes options, such as ``@pytest.mark.refjs(size=3, frozen=True)``.
+  (docs/test-an-application/README.md). The marker ``refjs`` passes options, such as
+  ``@pytest.mark.refjs(size=3, frozen=True)``.
 - ``virtual_server``: a server that uses no sockets and runs in virtual time.
 
 pytest loads the refjs plugin even for projects that use no refjs fixture. To keep pytest's startup fast, the plugin

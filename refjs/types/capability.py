@@ -1,8 +1,10 @@
-"""The capabilities that cluster servers announce to each other, which make rolling upgrades safe (docs/upgrading.md).
+"""The capabilities that cluster servers announce to each other, which make rolling upgrades safe.
 
 A server closes a route that carries an unknown frame, and it cannot apply an unknown log entry. Every new kind of frame
 or entry, and every new field in one, therefore needs a capability. Before code sends the new form, it must ask
 ``ClusterView.understands`` or ``ClusterView.all_understand``, and use the old form if the answer is no.
+
+See docs/run-the-server/upgrading.md.
 """
 
 from __future__ import annotations

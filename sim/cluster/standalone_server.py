@@ -1,7 +1,7 @@
 """A deployment of one standalone server, which by default runs with ``sync_interval: always``.
 
 Every acknowledged write must survive a power failure at any point, even in the middle of a disk write (see
-docs/durability.md).
+docs/run-the-server/durability.md).
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The record types of a history: client operations, server faults, and observations of server state.
 
 Most record types are optional. If a history lacks the records that a property needs, that property is not checked.
-docs/histories.md explains how to record a history from another system.
+docs/study-failures/histories.md explains how to record a history from another system.
 """
 
 from __future__ import annotations

@@ -32,7 +32,7 @@ from sim.scenarios.scenario import Run, Scenario, run
 from sim.shrinking import AT_ONCE, Failure, shrink, size
 
 _RESULTS: Final = Path("build/sensitivity.jsonl")
-_PAGE: Final = Path("docs/sensitivity.md")
+_PAGE: Final = Path("docs/evidence/sensitivity.md")
 _MARKER: Final = "<!-- `python -m sim.mutants` writes the rest of this page. -->\n"
 _RUN_SECONDS_MAX: Final = 300.0
 
@@ -50,8 +50,8 @@ class Campaign(Target):
     def run(self, mutants: Sequence[Mutant], args: Namespace) -> Iterator[Result]:
         """Test each mutant in the simulator.
 
-        Results are saved by default, and docs/sensitivity.md is updated, only if the mutants come from the built-in
-        catalogue.
+        Results are saved by default, and docs/evidence/sensitivity.md is updated, only if the mutants come from the
+        built-in catalogue.
         """
         path = args.results or (None if args.sources else _RESULTS)
         known = {result.name: result for result in read_results(path, Result)} if path else {}
@@ -141,7 +141,7 @@ def scenario_of(patch: Patch) -> Scenario:
 
 
 def table(mutants: Sequence[Mutant], results: Mapping[str, Result]) -> str:
-    """Return the generated part of docs/sensitivity.md."""
+    """Return the generated part of docs/evidence/sensitivity.md."""
     rows = [(mutant, results[mutant.name]) for mutant in mutants if mutant.name in results]
     killers = {name for _, result in rows for name in result.killed_by}
     idle = ", ".join(name for name in PROPERTY_IDS if name not in killers) or "none"

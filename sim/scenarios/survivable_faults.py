@@ -1,4 +1,4 @@
-"""Decides which combinations of faults the durability guarantee covers (docs/durability.md).
+"""Decides which combinations of faults the durability guarantee covers (docs/run-the-server/durability.md).
 
 Acknowledged data has been fsynced on a quorum of servers. Kills, pauses, partitions, clock faults and power failures
 cannot lose fsynced data, however many servers they affect.

@@ -1,4 +1,6 @@
-"""Predicts what failures would do to a user's own configuration (``refjs sim whatif``, docs/what-if.md).
+"""Predicts what failures would do to a user's own configuration (``refjs sim whatif``).
+
+docs/study-failures/your-own-cluster.md describes the command.
 
 - ``inputs`` turns files into ``settings``, using the readers ``nats_conf`` and ``info_json``.
 - ``failures`` builds a plan for each kind of failure, and ``impact`` measures the plan's history.

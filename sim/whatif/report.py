@@ -18,7 +18,10 @@ from sim.world.releases import Release
 
 COMPARED_RELEASE: Final = Release.NATS_2_15
 COMPARED_VERSION: Final = "2.15.4"
-"""The nats-server version whose real runs docs/what-if.md compares with the profile ``COMPARED_RELEASE``."""
+"""The nats-server version whose real runs are compared with the profile ``COMPARED_RELEASE``.
+
+See docs/study-failures/your-own-cluster.md.
+"""
 
 
 @final

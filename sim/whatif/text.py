@@ -29,7 +29,8 @@ def about_the_model(release: Release) -> str:
     """Return the statement of what the figures are, and of where they were checked."""
     checked = (
         f"For the failures marked *, the model was compared with real runs of nats-server {COMPARED_VERSION} on a few "
-        "typical configurations; docs/what-if.md lists the differences. The other failures were not compared."
+        "typical configurations; docs/study-failures/your-own-cluster.md lists the differences. The other failures "
+        "were not compared."
         if release is COMPARED_RELEASE
         else f"Only the profile {COMPARED_RELEASE} was compared with a real server; this one was not."
     )

@@ -1,4 +1,4 @@
-"""The statements of docs/embedding.md about the broker and Raft are true."""
+"""The statements of docs/reference/embedding.md about the broker and Raft are true."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ CLIENT: Final = ConnId(1)
 
 
 def program(beginning: str) -> dict[str, Any]:
-    """Run the program in docs/embedding.md whose docstring starts with ``beginning``, and return its globals."""
+    """Run the documented program whose docstring starts with ``beginning``, and return its globals."""
     [code] = [example.code for example in EXAMPLES if example.code.startswith(f'"""{beginning}')]
     names: dict[str, Any] = {"__name__": "program"}
     exec(code, names)

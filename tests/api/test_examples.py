@@ -1,4 +1,4 @@
-"""The programs in docs/python-api.md and docs/embedding.md run, print the documented output, and use every name."""
+"""The programs on the pages about the Python API run, print the documented output, and use every name."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ import pytest
 from tests.tools.documented import programs
 from tests.tools.tidy import ROOT
 
-PAGES: Final = ("docs/python-api.md", "docs/embedding.md")
+PAGES: Final = ("docs/reference/python-api.md", "docs/reference/embedding.md")
 FORMER_NAMES: Final = {"judge", "draw_plan", "fates", "Became"}
 """Aliases from version 0.2.0.  The pages show the current names, and test_former_version.py checks these."""
 PACKAGES: Final = (
@@ -154,8 +154,8 @@ def test_import_error_names_the_missing_extra(name: str, extra: str) -> None:
 
 
 def test_api_reference_lists_exactly_the_public_names() -> None:
-    """The tables in docs/python-api.md list exactly the names that the packages export."""
-    page = (ROOT / "docs/python-api.md").read_text()
+    """The tables in docs/reference/python-api.md list exactly the names that the packages export."""
+    page = (ROOT / "docs/reference/python-api.md").read_text()
     for package in ("refjs.testing", "refjs.broker", "refjs.raft", "refjs.conform", "sim"):
         section = page.partition(f"\n## `{package}`\n")[2].partition("\n```")[0]
         rows = [line for line in section.splitlines() if line.startswith("| `")]

@@ -1,4 +1,4 @@
-"""Fixtures of the differential tests: the release that refjs announces, and the layouts (docs/layouts.md)."""
+"""Fixtures of the differential tests: the release that refjs announces, and the layouts (docs/internals/layouts.md)."""
 
 from __future__ import annotations
 

@@ -13,7 +13,7 @@ from nats.aio.client import Client
 from tests.e2e.leafnodes.test_leafnode_sources import api, copied, fill
 from tests.support.leafnode_sides import SECONDS, Kind, RealSide, RefjsSide, connected
 
-GUIDE = Path(__file__).parents[2] / "docs" / "copies.md"
+GUIDE = Path(__file__).parents[2] / "docs" / "run-the-server" / "copies.md"
 
 
 def guided() -> tuple[str, dict[str, str]]:

@@ -1,4 +1,4 @@
-"""The configuration file of docs/server.md, run unchanged except for its ports, with the clients that it describes."""
+"""The configuration file of docs/run-the-server/README.md, unchanged except for its ports, and its clients."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ from refjs.testing.peer import ServerProcess
 from tests.e2e.conftest import KINDS
 from tests.support.certificates import Authority
 
-GUIDE = Path(refjs.__file__).resolve().parents[1] / "docs" / "server.md"
+GUIDE = Path(refjs.__file__).resolve().parents[1] / "docs" / "run-the-server" / "README.md"
 
 
 @pytest.mark.req("PRO-ACC-001", "PRO-ACC-002", "PRO-AUT-012", "CFG-TOP-005", "CFG-TOP-006")

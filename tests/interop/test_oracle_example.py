@@ -1,4 +1,4 @@
-"""The unit test in docs/oracle.md, in which a program in another language checks its own code against the oracle."""
+"""The unit test in docs/test-an-implementation/oracle.md, in which JavaScript code is checked against the oracle."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def run(program: str, folder: Path) -> tuple[int, str]:
 )
 def test_documented_example_passes_and_catches_injected_bugs(right: str, wrong: str, tmp_path: Path) -> None:
     """The program has at most fifty lines, passes unchanged, and fails if the window that it tests has a bug."""
-    found = _PROGRAM.search((ROOT / "docs" / "oracle.md").read_text(encoding="utf-8"))
+    found = _PROGRAM.search((ROOT / "docs" / "test-an-implementation" / "oracle.md").read_text(encoding="utf-8"))
     assert found is not None
     assert found[1].count("\n") <= 50
     assert right in found[1]

@@ -1,4 +1,7 @@
-"""The JavaScript vector runner gives the same verdicts as ``refjs conform run``, so docs/conformance.md suffices."""
+"""The JavaScript vector runner gives the same verdicts as ``refjs conform run``.
+
+docs/test-an-implementation/vectors.md therefore suffices to write a runner.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""A replica of refjs 0.2.0, from the Git history, applies each log entry to the same state (docs/upgrading.md)."""
+"""A replica of refjs 0.2.0, from the Git history, applies each log entry to the same state.
+
+See docs/run-the-server/upgrading.md.
+"""
 
 from __future__ import annotations
 

@@ -20,7 +20,9 @@ from sim.world.setup import Setup, Weather
 from tests.tools.tidy import ROOT
 
 BRIEF = "heal_ms: 1\nend_ms: 2\n"
-EXAMPLE = re.findall(r"```json\n(.*?)```", (ROOT / "docs" / "histories.md").read_text(), flags=re.DOTALL)[0]
+EXAMPLE = re.findall(
+    r"```json\n(.*?)```", (ROOT / "docs" / "study-failures" / "histories.md").read_text(), flags=re.DOTALL
+)[0]
 BOMB = "a0: &a0 [x], " + ", ".join(f"a{n}: &a{n} [{', '.join([f'*a{n - 1}'] * 9)}]" for n in range(1, 10))
 CHAIN = "a0: &a0 [x], " + ", ".join(f"a{n}: &a{n} [*a{n - 1}]" for n in range(1, 200))
 

@@ -1,4 +1,4 @@
-"""docs/histories.md describes the format of histories correctly."""
+"""docs/study-failures/histories.md describes the format of histories correctly."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from sim.checkers.verdict import Kind
 from sim.histories.history import load
 from sim.histories.records import Record
 
-PAGE = (Path(__file__).parents[2] / "docs" / "histories.md").read_text()
+PAGE = (Path(__file__).parents[2] / "docs" / "study-failures" / "histories.md").read_text()
 
 
 def test_documented_example_gets_the_documented_verdict(tmp_path: Path) -> None:

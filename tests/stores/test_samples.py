@@ -5,7 +5,8 @@
 ``version_5`` has salted checksums, Raft log files as segments, compact index pages and compressed segments.
 ``version_7`` adds only two kinds of log entry, so it has two samples.
 
-A version that changes the format adds a folder here and a line to docs/durability.md. The older folders stay.
+A version that changes the format adds a folder here and a line to docs/run-the-server/durability.md. The older folders
+stay.
 """
 
 from __future__ import annotations

@@ -81,7 +81,8 @@ def accepts(line: str) -> bool:
 
 def _pages(root: Path) -> Iterator[tuple[str, str]]:
     """Yield the name and the text of the README, of every page, and of every notebook's Markdown cells."""
-    for path in (root / "README.md", *sorted((root / "docs").glob("*.md"))):
+    manual = [path for path in (root / "docs").rglob("*.md") if path.parent.name not in {"spec", "decisions"}]
+    for path in (root / "README.md", *sorted(manual)):
         yield path.relative_to(root).as_posix(), path.read_text("utf-8")
     for path in sorted((root / "notebooks").glob("*.ipynb")):
         yield f"notebooks/{path.name}", "\n\n".join(_cells(path, "markdown"))

@@ -326,7 +326,8 @@ def render_reference_share(root: Path, matrix: Matrix) -> str:
     modules = (path for path in (root / "refjs" / "reference").glob("*.py") if path.stem != "__init__")
     cited = rules & {each for path in modules for each in re.findall(r"[A-Z]+-[A-Z]+-\d+", path.read_text("utf-8"))}
     share = f"{len(cited)} of the {len(rules)} stream and consumer rules ({100 * len(cited) // len(rules)} %)"
-    return f"That model implements {share}, [some of them only in part](docs/models.md#what-the-reference-covers)."
+    page = "docs/evidence/README.md#what-the-reference-covers"
+    return f"That model implements {share}, [some of them only in part]({page})."
 
 
 def main(arguments: list[str], root: Path = ROOT) -> int:

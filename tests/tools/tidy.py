@@ -1,7 +1,7 @@
 """Project rules that no standard linter checks, each as a function from a source file to its complaints.
 
-docs/contributing.md gives the reasons. ``tests/test_tidy.py`` applies the rules to the repository, and to samples that
-break them.
+docs/internals/contributing.md gives the reasons. ``tests/test_tidy.py`` applies the rules to the repository, and to
+samples that break them.
 """
 
 from __future__ import annotations

@@ -352,8 +352,8 @@ def _ack_time(value: dict[str, Json]) -> None:
 
 
 NOISE: Final = (_advisory_id, _phantom, _sources, _pause_remaining, _decoder_words, _ack_time)
-"""The functions that normalise JSON responses before comparison. docs/divergences.md explains why each normalisation is
-needed.
+"""The functions that normalise JSON responses before comparison. docs/reference/divergences.md explains why each
+normalisation is needed.
 """
 
 # -- comparing

@@ -1,7 +1,7 @@
 """Masks the responses that nats-server 2.15.1 gets wrong after a restart, by substituting the values of refjs.
 
-docs/divergences.md lists each nats-server restart bug that this module masks. Responses and fields that no known bug
-affects are still compared with refjs.
+docs/reference/divergences.md lists each nats-server restart bug that this module masks. Responses and fields that no
+known bug affects are still compared with refjs.
 """
 
 from __future__ import annotations

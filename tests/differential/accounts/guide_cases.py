@@ -1,4 +1,4 @@
-"""The examples of ``docs/security.md``, with clients that try both permitted and forbidden operations."""
+"""The examples of ``docs/run-the-server/security.md``, with clients that try permitted and forbidden operations."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ from refjs.types.units import MINUTE, SECOND
 from tests.differential.accounts.security_play import Ask, Say, Script, Step, connect, listen, raw_url, signed
 from tests.differential.accounts.security_words import pub, subs
 
-GUIDE: Final = Path(refjs.__file__).resolve().parent.parent / "docs" / "security.md"
+GUIDE: Final = Path(refjs.__file__).resolve().parent.parent / "docs" / "run-the-server" / "security.md"
 KEY: Final = Key(Role.USER, bytes(32))
 
 

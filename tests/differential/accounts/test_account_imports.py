@@ -368,7 +368,9 @@ _TRACES = (
 
 
 @pytest.mark.req("EVT-SYS-008")
-@pytest.mark.layouts("standalone", "cluster", "operator", "callout")  # For leaf nodes, see docs/divergences.md.
+@pytest.mark.layouts(
+    "standalone", "cluster", "operator", "callout"
+)  # For leaf nodes, see docs/reference/divergences.md.
 def test_latency_metrics(servers: Servers) -> None:
     """A metric reports the latency of a service, or the reason why it could not be measured."""
     scene = [

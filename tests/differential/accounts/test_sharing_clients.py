@@ -1,4 +1,4 @@
-"""An official client sees the same on both servers with the two sharing accounts of ``docs/security.md``."""
+"""An official client sees the same on both servers with the sharing accounts of docs/run-the-server/security.md."""
 
 from __future__ import annotations
 

@@ -241,7 +241,10 @@ def test_random_consumer_config_is_validated_like_nats_server(server: Requester,
 
 
 def without_nothings(fields: Fields) -> Fields:
-    """Return ``fields`` without empty lists, which the two servers treat differently (docs/divergences.md)."""
+    """Return ``fields`` without empty lists, which the two servers treat differently.
+
+    See docs/reference/divergences.md.
+    """
     return {name: value for name, value in fields.items() if value != []}
 
 

@@ -1,1 +1,4 @@
-"""Runs one differential test on clusters and leaf nodes as well as on a standalone server (docs/layouts.md)."""
+"""Runs one differential test on clusters and leaf nodes as well as on a standalone server.
+
+See docs/internals/layouts.md.
+"""

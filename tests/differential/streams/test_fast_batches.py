@@ -93,7 +93,10 @@ class Player:
 
 
 def comparable(seen: list[object]) -> list[object]:
-    """Cut ``seen`` where an earlier sequence follows a rejection. nats-server has a bug there (docs/divergences.md)."""
+    """Cut ``seen`` where an earlier sequence follows a rejection. nats-server has a bug there.
+
+    See docs/reference/divergences.md.
+    """
     refused: dict[bytes, int] = {}
     for position, each in enumerate(seen):
         if not isinstance(each, tuple):

@@ -1,4 +1,4 @@
-"""The cluster of docs/clusters.md, started as documented except for the ports and the directories."""
+"""The cluster of docs/run-the-server/clusters.md, started as documented except for the ports and the directories."""
 
 from __future__ import annotations
 
@@ -19,7 +19,9 @@ ROOT = Path(refjs.__file__).resolve().parents[1]
 
 def test_documented_cluster_hosts_an_r3_stream(tmp_path: Path) -> None:
     """The documented commands start one cluster, which accepts an R3 stream through any of its ports."""
-    found = re.search(r"```sh\n(routes=.*?)```", (ROOT / "docs" / "clusters.md").read_text(), re.DOTALL)
+    found = re.search(
+        r"```sh\n(routes=.*?)```", (ROOT / "docs" / "run-the-server" / "clusters.md").read_text(), re.DOTALL
+    )
     assert found is not None
     ports = dict(zip(("4222", "4223", "4224", "6222", "6223", "6224"), free_ports(6), strict=True))
     script = re.sub(r"\b(?:4222|4223|4224|6222|6223|6224)\b", lambda port: str(ports[port[0]]), found[1])

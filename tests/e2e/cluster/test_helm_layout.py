@@ -1,7 +1,7 @@
 """A hub and a leaf cluster with the settings of the official Helm chart are upgraded and restarted under load.
 
 The hub runs in operator mode with a full resolver. Each server is stopped as the chart stops a pod, in lame duck mode,
-and the next one follows after ``/healthz`` succeeds. The procedure is that of docs/upgrading.md.
+and the next one follows after ``/healthz`` succeeds. The procedure is that of docs/run-the-server/upgrading.md.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Clusters of released refjs versions, from the Git history, are upgraded one server at a time (docs/upgrading.md)."""
+"""Clusters of released refjs versions, from the Git history, are upgraded one server at a time.
+
+See docs/run-the-server/upgrading.md.
+"""
 
 from __future__ import annotations
 

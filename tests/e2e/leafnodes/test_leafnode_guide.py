@@ -10,7 +10,7 @@ import pytest
 
 from tests.support.leafnode_sides import SECONDS, Kind, RealSide, RefjsSide, Side, asked, connected
 
-GUIDE = Path(__file__).parents[3] / "docs" / "leaf-nodes.md"
+GUIDE = Path(__file__).parents[3] / "docs" / "run-the-server" / "leaf-nodes.md"
 
 
 def configurations() -> list[str]:

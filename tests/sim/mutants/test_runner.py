@@ -62,8 +62,8 @@ def test_a_campaign_saves_its_results_and_updates_the_table(
 ) -> None:
     """A former name still selects its mutant, the page keeps its prose, and a second run reuses the result."""
     monkeypatch.chdir(tmp_path)
-    page = tmp_path / "docs/sensitivity.md"
-    page.parent.mkdir()
+    page = tmp_path / "docs/evidence/sensitivity.md"
+    page.parent.mkdir(parents=True)
     page.write_text("# Prose\n")
     for _ in range(2):
         assert main(["--only", "accepted before the disk has it", "--shrink-seconds", "0"]) == 0

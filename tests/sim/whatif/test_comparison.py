@@ -1,4 +1,4 @@
-"""The comparison of ``whatif`` with a real nats-server in docs/what-if.md is current."""
+"""The comparison of ``whatif`` with a real nats-server in docs/study-failures/your-own-cluster.md is current."""
 
 from __future__ import annotations
 

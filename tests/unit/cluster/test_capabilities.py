@@ -45,7 +45,7 @@ def test_a_server_of_0_1_0_is_refused_with_the_remedy() -> None:
     """Version 0.1.0 cannot read the log entries of store format 4, so its route is refused."""
     reason = why_not(OURS, _hello(version="2.15.1"))
     assert reason.startswith('server "b" runs a version of refjs that is too old to form a cluster with "a"')
-    assert "docs/upgrading.md" in reason
+    assert "docs/run-the-server/upgrading.md" in reason
 
 
 def test_capabilities_of_a_later_version_are_ignored() -> None:
@@ -84,7 +84,10 @@ def test_capability_check_covers_only_the_groups_members() -> None:
 
 
 def test_the_kinds_of_log_entry_are_those_of_store_format_4() -> None:
-    """A new kind of entry needs a capability and a new store format, or it stops older servers (docs/upgrading.md)."""
+    """A new kind of entry needs a capability and a new store format, or it stops older servers.
+
+    See docs/run-the-server/upgrading.md.
+    """
     assert [len(get_args(kinds)) for kinds in (MetaEntry, GroupEntry, ConsumerEntry)] == [4, 21, 12]
 
 

@@ -403,7 +403,10 @@ def test_negative_max_bytes_is_unlimited_and_echoed_on_timeout() -> None:
 
 @pytest.mark.req("PRO-SUB-002", "CON-PUL-013")
 def test_rejected_subscription_does_not_count_as_interest() -> None:
-    """A rejected subscription does not keep the pull request of an unsubscribed inbox alive (docs/divergences.md)."""
+    """A rejected subscription does not keep the pull request of an unsubscribed inbox alive.
+
+    See docs/reference/divergences.md.
+    """
     server = VirtualServer()
     user = User(server)
     user.create(durable_name="C")

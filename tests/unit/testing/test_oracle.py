@@ -23,7 +23,7 @@ from tests.tools.tidy import ROOT
 
 Answer: TypeAlias = dict[str, Any]
 
-PAGE: Final = (ROOT / "docs" / "oracle.md").read_text(encoding="utf-8")
+PAGE: Final = (ROOT / "docs" / "test-an-implementation" / "oracle.md").read_text(encoding="utf-8")
 EXTRAS: Final = ("bcrypt", "cryptography", "h11", "jsonschema", "msgspec", "nacl", "rich", "uvloop", "wsproto")
 
 

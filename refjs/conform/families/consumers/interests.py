@@ -230,7 +230,10 @@ def _play(trace: TraceBuilder, act: Callable[[TraceBuilder], str], first: Object
 
 
 def _is_wrong(scene: str, first: Object, second: Object) -> bool:
-    """Return whether a scenario triggers a known nats-server bug with these consumers (docs/divergences.md)."""
+    """Return whether a scenario triggers a known nats-server bug with these consumers.
+
+    See docs/reference/divergences.md.
+    """
     if scene == "purged-subject" and any(wide in (first, second) for wide in _WIDE):
         return True
     removes = scene in {"removed", "purged-subject"}

@@ -187,7 +187,8 @@ def _limited(tier: str) -> Callable[..., None]:
         for is_last in (False, True):
             for _ in range(9):
                 name = random.choice(_STREAMS)
-                # After a kill, nats-server restores messages that max_bytes had removed (docs/divergences.md).
+                # After a kill, nats-server restores messages that max_bytes had removed
+                # (docs/reference/divergences.md).
                 _use_quota(trace, random, name, storages[name], may_delete=is_last, may_evict=not kill)
             if not is_last:
                 restart(trace, kill=kill)

@@ -118,7 +118,7 @@ def cases() -> Iterator[Case]:
     yield from (_sparse(pair, subject) for pair, subject in product(combinations(_NEIGHBOURS, 2), ("%.a", "%.a.a")))
     for name, subject, storage in product(_USES, _MALFORMED, STORAGES):
         if (name, storage) == ("multi_last", "file") and ".>." in subject:
-            continue  # nats-server ignores the tokens after the arrow (docs/divergences.md).
+            continue  # nats-server ignores the tokens after the arrow (docs/reference/divergences.md).
         trace = TraceBuilder()
         trace.create(storage=storage, retention="workqueue" if name == "workqueue" else "limits", allow_direct=True)
         for each in ("%.a", "%.a.b", "%.b.b", "%.a.b.a"):

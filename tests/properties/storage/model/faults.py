@@ -14,7 +14,7 @@ from tests.properties.storage.model.session import CAPACITY, Session
 
 _LIMITS: Final = frozenset({"max_msgs", "max_msgs_per_subject", "max_bytes"})
 _REWRITING: Final = re.compile(rb"Nats-(Incr|Schedule|TTL)")
-"""A rebuilt index page omits the messages with these headers (docs/durability.md)."""
+"""A rebuilt index page omits the messages with these headers (docs/run-the-server/durability.md)."""
 
 
 class Faults(Session):

@@ -34,7 +34,7 @@ def test_fault_names_match_the_operation_table_and_the_simulator() -> None:
     """The table offers every action, and each server fault has the name that the simulator gives it."""
     assert tuple(Action) == ACTIONS
     handlers = [name for name, each in OPERATIONS.items() if "outages" in each.handler]
-    plans = (ROOT / "docs" / "plans.md").read_text(encoding="utf-8")
+    plans = (ROOT / "docs" / "study-failures" / "plans.md").read_text(encoding="utf-8")
     assert [name for name in handlers if f"| `{name}` |" not in plans] == ["faults", "heal"]
 
 

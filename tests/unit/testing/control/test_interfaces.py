@@ -70,7 +70,7 @@ def test_operation_table_matches_the_handlers_and_the_docs(name: str) -> None:
     operation = OPERATIONS[name]
     handler, takes_hub = handler_of(operation.handler)
     inspect.signature(handler).bind(*[None] * (1 + takes_hub), **{each.name: each.read for each in operation.fields})
-    page = (ROOT / "docs" / "testing-reference.md").read_text(encoding="utf-8")
+    page = (ROOT / "docs" / "test-an-application" / "test-servers.md").read_text(encoding="utf-8")
     assert [word for word in (name, *(each.name for each in operation.fields)) if f"`{word}`" not in page] == []
 
 
@@ -254,7 +254,7 @@ def test_ctl_prints_text_or_json_and_has_distinct_exit_codes(
 @pytest.mark.long
 def test_tutorial_tests_pass_and_the_intended_failure_is_explained(tmp_path: Path) -> None:
     """The tests in the tutorial pass in a new project. The one that is meant to fail is explained."""
-    blocks = (ROOT / "docs" / "testing.md").read_text(encoding="utf-8").split("```python\n")[1:]
+    blocks = (ROOT / "docs" / "test-an-application" / "README.md").read_text(encoding="utf-8").split("```python\n")[1:]
     (tmp_path / "test_tutorial.py").write_text("\n\n".join(block.partition("```")[0] for block in blocks))
     command = [sys.executable, "-m", "pytest", "-q", "-p", "refjs.testing.plugin", "-W", "error"]
     environment = os.environ | {"PYTHONPATH": str(ROOT), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
