@@ -309,7 +309,7 @@ _FAULTS: Final = (
 _DECISIONS: Final = {
     "type": "array",
     "items": {"type": "object", "required": ["cause", "decision", "time"]},
-    "description": "decisions of the server, as docs/test-an-application/explain.md describes them",
+    "description": "decisions of the server, as docs/test-an-application/test-servers.md describes them",
 }
 _ACCOUNT: Final = Field("account", TEXT, "the account, if several have a stream with this name")
 _EXPLANATIONS: Final = (

@@ -1,4 +1,4 @@
-"""Explanations of a test server's decisions (docs/test-an-application/explain.md).
+"""Explanations of a test server's decisions (docs/test-an-application/test-servers.md).
 
 A ``Recorder`` observes one server or the servers of one cluster, and keeps a bounded record of what they do.
 ``explain`` answers a ``Question`` from that record and from the servers' current state.

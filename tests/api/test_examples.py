@@ -13,10 +13,16 @@ from typing import Final, NamedTuple
 
 import pytest
 
+from tests.support.manual import sections
 from tests.tools.documented import programs
 from tests.tools.tidy import ROOT
 
-PAGES: Final = ("docs/reference/python-api.md", "docs/reference/embedding.md")
+TEXTS: Final = {
+    "python-api": sections("reference/python-api.md"),
+    "embedding": sections("reference/embedding.md"),
+    "test-servers": sections("test-an-application/test-servers.md", "`refjs.control`", "`refjs.testing`"),
+}
+"""The parts of the manual that describe the Python API."""
 FORMER_NAMES: Final = {"judge", "draw_plan", "fates", "Became"}
 """Aliases from version 0.2.0.  The pages show the current names, and test_former_version.py checks these."""
 PACKAGES: Final = (
@@ -48,12 +54,12 @@ class Example(NamedTuple):
 
 
 def examples() -> list[Example]:
-    """Return the programs of both pages, in their order."""
+    """Return the programs of the pages, in their order."""
     found = []
-    for page in PAGES:
-        blocks = re.finditer(r"``` ?python\n(.*?)``` *\n(?:\n```text\n(.*?)```)?", (ROOT / page).read_text(), re.DOTALL)
+    for page, text in TEXTS.items():
+        blocks = re.finditer(r"``` ?python\n(.*?)``` *\n(?:\n```text\n(.*?)```)?", text, re.DOTALL)
         for number, block in enumerate(blocks, 1):
-            found.append(Example(f"{Path(page).stem}-{number}", dedent(block[1]), block[2]))
+            found.append(Example(f"{page}-{number}", dedent(block[1]), block[2]))
     return found
 
 
@@ -154,8 +160,8 @@ def test_import_error_names_the_missing_extra(name: str, extra: str) -> None:
 
 
 def test_api_reference_lists_exactly_the_public_names() -> None:
-    """The tables in docs/reference/python-api.md list exactly the names that the packages export."""
-    page = (ROOT / "docs/reference/python-api.md").read_text()
+    """The tables about the Python API list exactly the names that the packages export."""
+    page = "\n".join(TEXTS.values())
     for package in ("refjs.testing", "refjs.broker", "refjs.raft", "refjs.conform", "sim"):
         section = page.partition(f"\n## `{package}`\n")[2].partition("\n```")[0]
         rows = [line for line in section.splitlines() if line.startswith("| `")]

@@ -26,6 +26,7 @@ from refjs.control.operations import OPERATIONS, TOKEN_VARIABLE
 from refjs.server.commands.command_line import Run, parse
 from refjs.server.options import ServerOptions
 from refjs.testing import InProcessServer, RefjsServer
+from tests.support.manual import sections
 from tests.tools.tidy import ROOT
 from tests.unit.testing.control.helpers import PATIENCE, Shop, coroutine
 
@@ -70,7 +71,8 @@ def test_operation_table_matches_the_handlers_and_the_docs(name: str) -> None:
     operation = OPERATIONS[name]
     handler, takes_hub = handler_of(operation.handler)
     inspect.signature(handler).bind(*[None] * (1 + takes_hub), **{each.name: each.read for each in operation.fields})
-    page = (ROOT / "docs" / "test-an-application" / "test-servers.md").read_text(encoding="utf-8")
+    titles = ("Interfaces", "Time", "Fault rules", "Server faults", "Servers and snapshots", "Explanations")
+    page = sections("test-an-application/test-servers.md", *titles)
     assert [word for word in (name, *(each.name for each in operation.fields)) if f"`{word}`" not in page] == []
 
 
