@@ -1,4 +1,4 @@
-# An image that replaces the official `nats` image. See docs/run-the-server/docker.md.
+# An image that replaces the official `nats` image. See docs/run-the-server/README.md.
 ARG PYTHON_IMAGE=python:3.11-slim-bookworm
 
 FROM ${PYTHON_IMAGE} AS build

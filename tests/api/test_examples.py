@@ -21,6 +21,7 @@ TEXTS: Final = {
     "python-api": sections("reference/python-api.md"),
     "embedding": sections("reference/embedding.md"),
     "test-servers": sections("test-an-application/test-servers.md", "`refjs.control`", "`refjs.testing`"),
+    "former-names": sections("run-the-server/upgrading.md", "Former names"),
 }
 """The parts of the manual that describe the Python API."""
 FORMER_NAMES: Final = {"judge", "draw_plan", "fates", "Became"}

@@ -5,20 +5,20 @@ from __future__ import annotations
 import asyncio
 import json
 import re
-from pathlib import Path
 
 import pytest
 from nats.aio.client import Client
 
 from tests.e2e.leafnodes.test_leafnode_sources import api, copied, fill
 from tests.support.leafnode_sides import SECONDS, Kind, RealSide, RefjsSide, connected
+from tests.support.manual import sections
 
-GUIDE = Path(__file__).parents[2] / "docs" / "run-the-server" / "copies.md"
+GUIDE = sections("run-the-server/clusters.md", "Mirrors and sources")
 
 
 def guided() -> tuple[str, dict[str, str]]:
     """Return the guide's configuration, and the ``external`` block of its example."""
-    blocks = re.findall(r"```(\w*)\n(.*?)```", GUIDE.read_text(), re.DOTALL)
+    blocks = re.findall(r"```(\w*)\n(.*?)```", GUIDE, re.DOTALL)
     (config,) = [text for kind, text in blocks if not kind]
     external: dict[str, str] = json.loads(blocks[-1][1])["mirror"]["external"]
     return 'jetstream: {store_dir: "STORE"}\n' + config, external

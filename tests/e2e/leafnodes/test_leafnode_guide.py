@@ -4,18 +4,18 @@ from __future__ import annotations
 
 import asyncio
 import re
-from pathlib import Path
 
 import pytest
 
 from tests.support.leafnode_sides import SECONDS, Kind, RealSide, RefjsSide, Side, asked, connected
+from tests.support.manual import sections
 
-GUIDE = Path(__file__).parents[3] / "docs" / "run-the-server" / "leaf-nodes.md"
+GUIDE = sections("run-the-server/clusters.md", "Leaf nodes")
 
 
 def configurations() -> list[str]:
     """Return the configurations of the guide, on free ports and with stores of their own."""
-    blocks = [block for block in re.findall(r"```\n(.*?)```", GUIDE.read_text(), re.DOTALL) if "listen:" in block]
+    blocks = [block for block in re.findall(r"```\n(.*?)```", GUIDE, re.DOTALL) if "listen:" in block]
     free = [re.sub(r'listen: "127\.0\.0\.1:\d+"', 'listen: "127.0.0.1:-1"', block) for block in blocks]
     return [re.sub(r"jetstream: \{(domain: \w+)\}", r'jetstream: {\1, store_dir: "STORE"}', block) for block in free]
 
