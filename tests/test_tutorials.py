@@ -13,6 +13,7 @@ from typing import Final
 import pytest
 
 from refjs.cli.main import main
+from tests.support.manual import sections
 from tests.tools.documented import accepts
 from tests.tools.tidy import ROOT
 
@@ -22,11 +23,13 @@ PAGES: Final = sorted(
     for folder in ("study-failures", "test-an-implementation", "evidence", "internals")
     for page in (DOCS / folder).glob("*.md")
 )
+SIMULATOR: Final = "study-failures/README.md"
+PLANS: Final = "study-failures/plans-and-campaigns.md"
 
 
-def blocks(page: str, language: str) -> list[str]:
-    """Return the fenced code blocks of ``page`` that are written in ``language``."""
-    return re.findall(rf"```{language}\n(.*?)```", (DOCS / page).read_text(encoding="utf-8"), re.DOTALL)
+def blocks(page: str, language: str, *titles: str) -> list[str]:
+    """Return the fenced code blocks in ``language`` from these sections of ``page``, or else from the whole page."""
+    return re.findall(rf"```{language}\n(.*?)```", sections(page, *titles), re.DOTALL)
 
 
 def run(words: list[str], folder: Path) -> str:
@@ -64,9 +67,7 @@ def test_the_example_vector_passes(tmp_path: Path) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize(
-    "plan", [plan for plan in blocks("study-failures/plans-and-campaigns.md", "yaml") if "scenario:" in plan]
-)
+@pytest.mark.parametrize("plan", [plan for plan in blocks(PLANS, "yaml", "Write a plan") if "scenario:" in plan])
 def test_the_example_plans_pass(plan: str, tmp_path: Path) -> None:
     """Each complete plan in the guide runs without a violation."""
     (tmp_path / "plan.yaml").write_text(plan, encoding="utf-8")
@@ -76,15 +77,15 @@ def test_the_example_plans_pass(plan: str, tmp_path: Path) -> None:
 @pytest.mark.long
 def test_the_python_example_runs(tmp_path: Path) -> None:
     """The program that runs a simulation from Python prints the verdict ``ok``."""
-    assert run(["-c", blocks("study-failures/simulator-scenarios.md", "python")[-1]], tmp_path).startswith("ok ")
+    assert run(["-c", blocks(PLANS, "python", "Write your own scenario")[-1]], tmp_path).startswith("ok ")
 
 
 @pytest.mark.long
 def test_simulator_tutorial_output_matches_the_page(tmp_path: Path) -> None:
     """The commands in the simulator tutorial print the output that the page shows."""
-    (plan,) = blocks("study-failures/README.md", "yaml")
+    (plan,) = blocks(SIMULATOR, "yaml", "Reading a plan")
     (tmp_path / "plan.yaml").write_text(plan, encoding="utf-8")
-    for transcript in blocks("study-failures/README.md", "console"):
+    for transcript in blocks(SIMULATOR, "console", "Run a scenario", "Reading a plan", "Shrink the plan"):
         check_transcript(transcript, tmp_path)
 
 
@@ -97,8 +98,8 @@ def test_conformance_tutorial_output_matches_the_page(tmp_path: Path) -> None:
 
 @pytest.mark.slow
 def test_failing_seed_guide_output_matches_the_page(tmp_path: Path) -> None:
-    """The commands before the debugger session print the output that the page shows."""
-    *before_diff, diff, _debugger = blocks("study-failures/failing-seed.md", "console")
+    """The commands that debug a failing seed print the output that the page shows."""
+    *before_diff, diff = blocks(SIMULATOR, "console", "Debug a failing seed")
     for transcript in before_diff:
         check_transcript(transcript, tmp_path)
     small = (tmp_path / "small.yaml").read_text(encoding="utf-8")

@@ -24,7 +24,7 @@ The column *2.15* shows whether the plan still fails in the same way under the p
 `sync_interval`. A profile imitates only the behaviour that bug reports, documentation and maintainers describe. If
 those sources describe only a bug's effect, its cause is inferred. The profiles are in `sim/cluster/profiles.py`,
 `sim/cluster/faulty_replicas.py` and `sim/cluster/faulty_logs.py`. These plans run only in the simulator;
-[Test a real cluster](real-clusters.md#published-failures) has plans for real releases.
+[Test a real cluster](your-own-cluster.md#published-failures) has plans for real releases.
 
 ## Differences from the published reports
 

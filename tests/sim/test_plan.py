@@ -9,7 +9,7 @@ import pytest
 
 from sim.checkers.evidence import collect
 from sim.checkers.verdict import Kind
-from sim.commands.plan_page import PAGE, page
+from sim.commands.plan_page import PAGE, updated
 from sim.faults import Kill, Partition, Reshape, SlowClient
 from sim.histories.records import Outcome
 from sim.plans.actions import AddConsumer, AddStream, Ask, Crash, Follow, Publish, Pull, Scale, describe_action, usual
@@ -25,7 +25,8 @@ BRIEF = "heal_ms: 1\nend_ms: 2\n"
 
 def test_the_page_of_faults_and_actions_is_current() -> None:
     """``python -m sim.commands.plan_page`` would change nothing."""
-    assert (ROOT / PAGE).read_text() == page()
+    page = (ROOT / PAGE).read_text()
+    assert updated(page) == page
 
 
 @pytest.mark.parametrize("name", SCENARIOS)

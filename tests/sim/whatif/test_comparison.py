@@ -9,6 +9,7 @@ from benchmarks.whatif import COMPARED, PAGE, load, predict, table
 from sim.whatif.failures import FAILURES
 from sim.whatif.report import COMPARED_VERSION
 from sim.whatif.trials import size, summarise
+from tests.support.manual import sections
 
 
 def test_the_table_shows_the_stored_measurements() -> None:
@@ -16,7 +17,8 @@ def test_the_table_shows_the_stored_measurements() -> None:
     page = PAGE.read_text(encoding="utf-8")
 
     assert put(page, "whatif", table(load())) == page
-    assert [name for name in FAILURES if f"\n| `{name}` |" not in page] == []
+    listed = sections("study-failures/your-own-cluster.md", "Simulated failures")
+    assert [name for name in FAILURES if f"\n| `{name}` |" not in listed] == []
 
 
 def test_failures_marked_as_compared_have_real_measurements() -> None:

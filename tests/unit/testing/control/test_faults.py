@@ -12,7 +12,7 @@ from refjs.control import AsyncControl, Control, ControlError
 from refjs.control.operations import ACTIONS, OPERATIONS
 from refjs.control.rules import Action
 from refjs.control.traffic import from_client
-from tests.tools.tidy import ROOT
+from tests.support.manual import sections
 from tests.unit.testing.control.helpers import Shop, coroutine, until
 
 pytestmark = pytest.mark.refjs(frozen=True, seed=1)
@@ -34,7 +34,7 @@ def test_fault_names_match_the_operation_table_and_the_simulator() -> None:
     """The table offers every action, and each server fault has the name that the simulator gives it."""
     assert tuple(Action) == ACTIONS
     handlers = [name for name, each in OPERATIONS.items() if "outages" in each.handler]
-    plans = (ROOT / "docs" / "study-failures" / "plans.md").read_text(encoding="utf-8")
+    plans = sections("study-failures/simulator-reference.md", "Faults and client actions")
     assert [name for name in handlers if f"| `{name}` |" not in plans] == ["faults", "heal"]
 
 
