@@ -61,7 +61,7 @@ def test_every_documented_command_parses() -> None:
 
 def test_the_example_vector_passes(tmp_path: Path) -> None:
     """The example on the page about the vector format passes on refjs."""
-    (vector,) = blocks("test-an-implementation/vectors.md", "json")
+    (vector,) = blocks("test-an-implementation/vectors.md", "json", "Structure")
     (tmp_path / "mine.json").write_text(vector, encoding="utf-8")
     assert main(["conform", "run", "in-process", "--file", str(tmp_path / "mine.json")]) == 0
 
@@ -92,7 +92,7 @@ def test_simulator_tutorial_output_matches_the_page(tmp_path: Path) -> None:
 @pytest.mark.long
 def test_conformance_tutorial_output_matches_the_page(tmp_path: Path) -> None:
     """The server with an injected bug produces the deviation that the page shows."""
-    (transcript,) = blocks("test-an-implementation/README.md", "console")
+    (transcript,) = blocks("test-an-implementation/README.md", "console", "Read a deviation")
     check_transcript(transcript, tmp_path)
 
 

@@ -2,7 +2,7 @@
 
 The command writes ``refjs/conform/families/recorded.txt`` and ``sim/clients/recorded_responses.zip``. It plays the
 scripts that are new or changed, or all of them with ``--anew``. Before you accept changed responses, compare them with
-those of nats-server (docs/test-an-implementation/README.md).
+those of nats-server (docs/test-an-implementation/vectors.md).
 """
 
 from __future__ import annotations
