@@ -1,4 +1,4 @@
-"""A NATS server as a state machine that takes events and returns effects (see docs/reference/embedding.md)."""
+"""A NATS server as a state machine that takes events and returns effects (see docs/reference/python-api.md)."""
 
 from refjs.broker import effects, events
 from refjs.broker.broker import Broker

@@ -3,7 +3,7 @@
 The events for configuration files, TLS and leaf nodes are specific to ``refjs serve``. ``refjs.engine.events`` defines
 the complete set of events.
 
-See docs/reference/embedding.md.
+See docs/reference/python-api.md.
 """
 
 from refjs.engine.events import (

@@ -1,8 +1,8 @@
 """The Raft consensus algorithm as a sans-IO state machine.
 
-The application that embeds Raft provides the network, the disk and the clock, as docs/reference/embedding.md describes.
-"The paper" in this package is Ongaro and Ousterhout's "In Search of an Understandable Consensus Algorithm", and "the
-thesis" is Ongaro's dissertation.
+The application that embeds Raft provides the network, the disk and the clock, as docs/reference/python-api.md
+describes. "The paper" in this package is Ongaro and Ousterhout's "In Search of an Understandable Consensus Algorithm",
+and "the thesis" is Ongaro's dissertation.
 
 - ``messages`` defines the messages between servers, and ``encoding`` serializes them.
 - ``config`` defines the settings of a group.

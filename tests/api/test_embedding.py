@@ -1,4 +1,4 @@
-"""The statements of docs/reference/embedding.md about the broker and Raft are true."""
+"""The statements of docs/reference/python-api.md about the broker and Raft are true."""
 
 from __future__ import annotations
 

@@ -19,7 +19,6 @@ from tests.tools.tidy import ROOT
 
 TEXTS: Final = {
     "python-api": sections("reference/python-api.md"),
-    "embedding": sections("reference/embedding.md"),
     "test-servers": sections("test-an-application/test-servers.md", "`refjs.control`", "`refjs.testing`"),
     "former-names": sections("run-the-server/upgrading.md", "Former names"),
 }
