@@ -1,7 +1,7 @@
 """``python -m benchmarks.crowd``: what clusters cost, up to a hundred servers with a thousand streams.
 
 The shipped nodes run in the simulator, without judges, so that time, memory and messages are the servers' own.  Each
-size has a process of its own, for its memory.  ``--write`` makes the page of the docs.
+size has a process of its own, for its memory.  ``--write`` updates the tables in the docs.
 """
 
 from __future__ import annotations
@@ -18,16 +18,16 @@ from time import process_time
 from typing import Final, final
 
 from benchmarks.cases import ROOT
+from benchmarks.generated import put
 from refjs.raft import node
 from sim.cluster.many_servers import RATE, LargeCluster, StepCost
 
-PAGE: Final = ROOT / "docs" / "evidence" / "cluster-costs.md"
+PAGE: Final = ROOT / "docs" / "evidence" / "benchmarks.md"
 SIZES: Final = ((3, 10), (3, 100), (10, 100), (30, 300), (100, 1_000))
 _MEBIBYTE: Final = 1024
 
 
-_HEAD: Final = """# What clusters cost
-
+_HEAD: Final = """\
 Written by `python -m benchmarks.crowd --write`: {date}, Python {python}, the core {kind}.
 
 The servers run in the simulator, in one process. Each stream has three replicas on disk. The first table shows the CPU
@@ -84,7 +84,7 @@ def measure(servers: int, streams: int) -> Row:
 
 
 def page(rows: list[Row]) -> str:
-    """Return the page of the docs."""
+    """Return the generated block of the docs."""
     kind = "compiled" if str(node.__file__).endswith(".so") else "interpreted"
     text = _HEAD.format(
         date=datetime.now(UTC).date().isoformat(), python=platform.python_version(), rate=RATE, kind=kind
@@ -105,9 +105,9 @@ def page(rows: list[Row]) -> str:
 
 
 def main() -> None:
-    """Measure each size in a process of its own, and print or write the page."""
+    """Measure each size in a process of its own, and print or write the tables."""
     parser = argparse.ArgumentParser(prog="python -m benchmarks.crowd", description=__doc__)
-    parser.add_argument("--write", action="store_true", help=f"write {PAGE.relative_to(ROOT)}")
+    parser.add_argument("--write", action="store_true", help=f"update {PAGE.relative_to(ROOT)}")
     parser.add_argument("--size", type=int, nargs=2, metavar=("SERVERS", "STREAMS"), help="one size, as JSON")
     arguments = parser.parse_args()
     if arguments.size:
@@ -120,7 +120,7 @@ def main() -> None:
         rows.append(Row(**(record | {name: StepCost(**record[name]) for name in ("idle", "load")})))
         print(rows[-1], file=sys.stderr, flush=True)
     if arguments.write:
-        PAGE.write_text(page(rows), encoding="utf-8")
+        PAGE.write_text(put(PAGE.read_text(encoding="utf-8"), "cluster-costs", page(rows)), encoding="utf-8")
     else:
         print(page(rows))
 

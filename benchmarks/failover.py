@@ -6,7 +6,7 @@ acknowledged.  Then the dead one comes back, and all begins again.
 
 The simulator is asked the same.  How long a server takes over an event it cannot know: so much that a publish to an
 idle cluster takes as long as it was measured to.  The figures go to the notebook ``13_predicted_and_measured``, and as
-a table into ``docs/run-the-server/clusters.md``.
+a table into ``docs/evidence/benchmarks.md``.
 """
 
 from __future__ import annotations
@@ -37,7 +37,7 @@ from sim.cluster.many_servers import LargeCluster
 
 KINDS: Final[dict[str, Callable[..., ServerProcess]]] = {"refjs": RefjsServer, "nats-server": RealServer}
 TARGET: Final = ROOT / "notebooks" / "failover.json"
-PAGE: Final = ROOT / "docs" / "run-the-server" / "clusters.md"
+PAGE: Final = ROOT / "docs" / "evidence" / "benchmarks.md"
 _SUBJECT: Final = "orders"
 _ELECTED: Final = "$JS.EVENT.ADVISORY.STREAM.LEADER_ELECTED.ORDERS"
 _TIMEOUT_SECONDS: Final = 60.0

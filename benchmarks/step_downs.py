@@ -31,7 +31,7 @@ from refjs.testing.cluster import ClusterProcesses
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 
 KINDS: Final[dict[str, Callable[..., ServerProcess]]] = {"refjs": RefjsServer, "nats-server": RealServer}
-PAGE: Final = ROOT / "docs" / "run-the-server" / "clusters.md"
+PAGE: Final = ROOT / "docs" / "evidence" / "benchmarks.md"
 OUTCOMES: Final = ("served", "refused", "unanswered")
 _RATE: Final = 295
 """The default number of requests per second. It includes one acknowledgement for each pull request."""
@@ -224,7 +224,7 @@ def main() -> int:
     parser.add_argument("--count", type=int, default=100, help="the number of step-downs (default: 100)")
     parser.add_argument("--interval", type=float, default=1.0, help="the seconds between step-downs (default: 1)")
     parser.add_argument("--rate", type=int, default=_RATE, help=f"the requests per second (default: {_RATE})")
-    parser.add_argument("--write", action="store_true", help="also write the table to docs/run-the-server/clusters.md")
+    parser.add_argument("--write", action="store_true", help="also write the table to docs/evidence/benchmarks.md")
     options = parser.parse_args()
     loads = measure(options.rate, options.count, options.interval)
     head = _HEAD.format(

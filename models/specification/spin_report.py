@@ -25,7 +25,7 @@ _HEADS: Final = {
     "mutant": "mutants of the specification",
 }
 _NO_VERDICT: Final = 2
-SEE_DOCS: Final = "See docs/evidence/README.md for the scopes, limits and assumptions."
+SEE_DOCS: Final = "See docs/internals/model-checking.md for the scopes, limits and assumptions."
 
 
 @final

@@ -144,7 +144,7 @@ def main() -> None:
     """Print the table, and with ``--write`` put it into the manual."""
     parser = argparse.ArgumentParser(prog="python -m tests.interop.failover", description=__doc__)
     parser.add_argument("--rounds", type=int, default=5, help="the number of clusters of each kind")
-    parser.add_argument("--write", action="store_true", help="update docs/run-the-server/clusters.md")
+    parser.add_argument("--write", action="store_true", help="update docs/evidence/benchmarks.md")
     args = parser.parse_args()
     if obstacle := build_nats_server():
         parser.error(obstacle)
