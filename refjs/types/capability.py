@@ -4,7 +4,7 @@ A server closes a route that carries an unknown frame, and it cannot apply an un
 or entry, and every new field in one, therefore needs a capability. Before code sends the new form, it must ask
 ``ClusterView.understands`` or ``ClusterView.all_understand``, and use the old form if the answer is no.
 
-See docs/run-the-server/upgrading.md.
+See docs/internals/contributing.md.
 """
 
 from __future__ import annotations

@@ -1,4 +1,7 @@
-"""Fixtures of the differential tests: the release that refjs announces, and the layouts (docs/internals/layouts.md)."""
+"""Fixtures of the differential tests: the release that refjs announces, and the layouts.
+
+See docs/internals/contributing.md.
+"""
 
 from __future__ import annotations
 

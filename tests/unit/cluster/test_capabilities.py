@@ -86,7 +86,7 @@ def test_capability_check_covers_only_the_groups_members() -> None:
 def test_the_kinds_of_log_entry_are_those_of_store_format_4() -> None:
     """A new kind of entry needs a capability and a new store format, or it stops older servers.
 
-    See docs/run-the-server/upgrading.md.
+    See docs/internals/contributing.md.
     """
     assert [len(get_args(kinds)) for kinds in (MetaEntry, GroupEntry, ConsumerEntry)] == [4, 21, 12]
 
