@@ -19,7 +19,7 @@ help: ## | list the targets
 	@awk -F ':.*## | *[|] ' '/^[a-z-]+:.*## / { printf "  make %-14s %-8s %s\n", $$1, $$2, $$3 }' Makefile
 	@echo "Times were measured in a fresh clone on two cores. Those of demo and test include creating .venv."
 
-demo: $(DEMO) ## 1 min | show the server, the simulator and the oracle
+demo: $(DEMO) ## 1 min | show the server, the simulator and the conformance suite
 	@$(BIN)/refjs demo
 
 test: $(CURRENT) ## 8 min | run the test suite; needs only Python and make

@@ -1,4 +1,4 @@
-"""The conformance oracle, which tests any NATS server with test vectors and random traces.
+"""The conformance suite, which tests any NATS server with test vectors and random traces.
 
 A *vector* is a JSON test script that lists the specification rules that it checks. A *trace* is a timed sequence of
 client operations that is played on both refjs and the server under test.

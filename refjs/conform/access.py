@@ -1,4 +1,4 @@
-"""Parses a target URL into the addresses, the login and the TLS settings with which the oracle reaches a server.
+"""Parses a target URL into the addresses, the login and the TLS settings with which the suite reaches a server.
 
 One string describes a whole target, such as ``tls://user:password@a:4222,b:4222?ca=ca.pem``. The query may hold
 ``nkey``, ``creds``, ``ca``, ``cert`` and ``key``, which name files, and ``tls_first=1``.
@@ -19,7 +19,7 @@ from refjs.conform.redaction import JWT, SEED, public_url, read_key_file, split_
 Address: TypeAlias = tuple[str, int]
 
 ANY_PORT: Final = "{port}"
-"""The placeholder for the port in the URL of a server that the oracle starts."""
+"""The placeholder for the port in the URL of a server that the suite starts."""
 LOOPBACK: Final = "127.0.0.1"
 _DEFAULT_PORT: Final = 4222
 _TLS_OPTIONS: Final = ("ca", "cert", "key", "tls_first")

@@ -1,4 +1,4 @@
-"""Records bugs in the oracle itself, so that a run can continue and its report can mention them."""
+"""Records bugs in the suite itself, so that a run can continue and its report can mention them."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ INTERNAL_ERROR: Final = 5
 
 
 class InternalError(NamedTuple):
-    """An unexpected exception in the oracle. ``during`` names the activity that it interrupted."""
+    """An unexpected exception in the suite. ``during`` names the activity that it interrupted."""
 
     during: str
     error: str

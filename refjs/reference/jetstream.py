@@ -220,7 +220,7 @@ class JetStream:
         return None
 
     def reset_consumer(self, name: str, seq: int = 0) -> None:
-        """Reset an existing consumer to stream sequence ``seq``. ``Consumer.check_reset`` says if a server allows it."""
+        """Reset an existing consumer to stream sequence ``seq``, even if ``Consumer.check_reset`` would refuse that."""
         queue = self.queues[name]
         held = retention.held_for(self.stream, queue.consumer)
         queue.consumer.reset(seq)

@@ -1,6 +1,6 @@
 """Lists the situations in which a correct server may respond to a script differently from the reference server.
 
-The entries have the same form as the oracle's known bugs.
+The entries have the same form as the conformance suite's known bugs.
 An entry applies only if its steps precede the difference.
 """
 

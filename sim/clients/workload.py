@@ -166,7 +166,7 @@ class Workload:
         elif isinstance(action, Meddle):
             self._vector_clients.append(ConcurrentAdmin(self._app, action, number))
         elif isinstance(action, Play):
-            from sim.clients.script_player import ScriptPlayer  # noqa: PLC0415 - few runs need the oracle
+            from sim.clients.script_player import ScriptPlayer  # noqa: PLC0415 - few runs need refjs.conform
 
             self._vector_clients.append(ScriptPlayer(self._app, action, number))
         else:

@@ -71,12 +71,12 @@ On the command line, `--seeds` is at most {SEEDS_MAX:,}, `--jobs` at most {JOBS_
 _COMMON: Final = ("at_ms", "lasting_ms")
 
 
-def updated(page: str) -> str:
-    """Return ``page`` with a current generated block. Raise ``ValueError`` if the page lacks the block's markers."""
-    return f"{page[: page.index(_BEGIN)]}{_BEGIN}{_block()}\n{page[page.index(_END) :]}"
+def updated(text: str) -> str:
+    """Return ``text`` with a current generated block. Raise ``ValueError`` if the text lacks the block's markers."""
+    return f"{text[: text.index(_BEGIN)]}{_BEGIN}{page()}\n{text[text.index(_END) :]}"
 
 
-def _block() -> str:
+def page() -> str:
     """Generate the Markdown from the fault and action classes."""
     faults, actions = (
         "".join(_row(member, common) for member in get_args(union))

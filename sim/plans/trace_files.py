@@ -28,7 +28,7 @@ def embed_traces(action: Action, folder: Path) -> Action:
 
 def read_trace(path: Path) -> dict[str, object]:
     """Return the trace in a file as plain data. Raise ``BadTraceError`` if the file is unreadable or invalid."""
-    from refjs.conform.traces.trace import TraceError, encode, read  # noqa: PLC0415 - few plans need the oracle
+    from refjs.conform.traces.trace import TraceError, encode, read  # noqa: PLC0415 - few plans need refjs.conform
 
     try:
         return msgspec.json.decode(encode(read(path)), type=dict[str, object])

@@ -189,7 +189,7 @@ def single_trace(playing: Play, servers: int, snapshot_entries: int = 10, spare_
 
     ``spare_ms`` is the additional time for requests that get no response on the simulated servers.
     """
-    from sim.clients.script_player import expected_duration  # noqa: PLC0415 - few runs need the oracle
+    from sim.clients.script_player import expected_duration  # noqa: PLC0415 - few runs need refjs.conform
 
     end_ms = playing.at_ms + spare_ms + expected_duration(playing, is_standalone=servers == 1) + DRAIN_NS // MILLISECOND
     return Plan(1, end_ms, (), (playing,), _setup_for_scripts(servers, snapshot_entries), "traces")

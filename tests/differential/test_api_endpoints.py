@@ -144,9 +144,8 @@ def test_the_whole_api(servers: Servers) -> None:
     steps = [step for step in STEPS if servers.layout.hubs == 1 or step[0] != "CONSUMER.LIST.X"]
     with servers.pair() as pair:
         theirs, ours = (conversation(each, steps) for each in pair)
-    if (
-        servers.layout.hubs > 1
-    ):  # A nats-server cluster counts some requests more than once (docs/reference/divergences.md).
+    # A nats-server cluster counts some requests more than once (docs/reference/divergences.md).
+    if servers.layout.hubs > 1:
         theirs[-1], ours[-1] = (each[-1].partition(',"api":')[0] for each in (theirs, ours))
     different = [
         (endpoint, body, "real", real, "refjs", own)

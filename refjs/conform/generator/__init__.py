@@ -1,4 +1,4 @@
-"""The generator of random traces, which the oracle, the simulator and the property tests share.
+"""The generator of random traces, which the conformance suite, the simulator and the property tests share.
 
 The generator plays each step on refjs as soon as it has drawn it, and draws the next step from the resulting state.
 Each trace enables a random subset of the options, operations, fields and headers, which is known as swarm testing.

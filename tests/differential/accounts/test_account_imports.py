@@ -368,9 +368,8 @@ _TRACES = (
 
 
 @pytest.mark.req("EVT-SYS-008")
-@pytest.mark.layouts(
-    "standalone", "cluster", "operator", "callout"
-)  # For leaf nodes, see docs/reference/divergences.md.
+# For leaf nodes, see docs/reference/divergences.md.
+@pytest.mark.layouts("standalone", "cluster", "operator", "callout")
 def test_latency_metrics(servers: Servers) -> None:
     """A metric reports the latency of a service, or the reason why it could not be measured."""
     scene = [

@@ -44,9 +44,8 @@ def test_copies(servers: Servers, both: list[Requester], scene: Callable[[Stage]
         remove_all(stage.server)
         scene(stage)
     ours, theirs = stages
-    if (
-        servers.layout.hubs > 1
-    ):  # A nats-server cluster omits a mirror's duplicate window (docs/reference/divergences.md).
+    # A nats-server cluster omits a mirror's duplicate window (docs/reference/divergences.md).
+    if servers.layout.hubs > 1:
         for config in [each for each in ours.seen if isinstance(each, dict) and "mirror" in each]:
             config.pop("duplicate_window", None)
     assert ours.seen == theirs.seen
