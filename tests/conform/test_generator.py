@@ -18,6 +18,7 @@ from refjs.api_json.fields import Record, Struct
 from refjs.conform.endpoint import endpoint_of
 from refjs.conform.generator.draft import Draft, Option
 from refjs.conform.generator.generate import ANY_SERVER, WITH_RESTARTS, generate, random_trace
+from refjs.conform.generator.streams import get_message
 from refjs.conform.hunting.symptoms import name_of
 from refjs.conform.traces import trace
 from refjs.conform.traces.compare import body_of, compare, observe
@@ -25,6 +26,7 @@ from refjs.conform.traces.run import play_here
 from refjs.conform.traces.trace import Request, Restart, Step
 from refjs.jetstream.api import api_service
 from refjs.types.json_syntax import Json
+from refjs.types.profile import DEFAULT
 
 _NOT_FROM_CLIENTS: Final = re.compile(
     r"JSApiMeta|StreamState|StreamInfo|SequencePair|Pending|ConsumerState|ConsumerBackup|SnapshotConsumer|Lost|^$"
@@ -116,3 +118,15 @@ def test_a_trace_restarts_the_server_in_the_requested_way(*, kill: bool) -> None
     for number in range(5):
         steps = random_trace(6, number, {**WITH_RESTARTS, Option.KILL: kill, Option.SECOND_KILL: kill}).steps
         assert [step.kill for step in steps if isinstance(step, Restart)] in ([kill], [kill, kill])
+
+
+@pytest.mark.parametrize(("copies", "is_used"), [(1, True), (3, False)])
+def test_only_a_unique_timestamp_of_a_message_is_used_as_a_start_time(copies: int, *, is_used: bool) -> None:
+    """A burst has one timestamp in virtual time, so a correct real server would select another of its messages."""
+    draft = Draft(0, 0, DEFAULT, {**ANY_SERVER, Option.BOUNDARIES: False})
+    draft.create()
+    draft.add(Request(at=draft.now, subject="%.a", copies=copies))
+    for _ in range(20):
+        get_message(draft)
+    assert any("message" in draft.reply(step.lane) for step in draft.steps if step.lane)
+    assert bool(draft.noted("read messages %S")) is is_used

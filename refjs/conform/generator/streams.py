@@ -213,7 +213,12 @@ _MANY_MESSAGES: Final = (
 def get_message(draft: Draft) -> None:
     """Request a stored message with STREAM.MSG.GET."""
     lane = draft.ask(f"STREAM.MSG.GET.{draft.stream_name}", _selection(draft, *_ONE_MESSAGE), "get")
-    if "message" in draft.reply(lane):
+    message, stream = draft.reply(lane).get("message"), draft.stream
+    if not isinstance(message, dict) or stream is None:
+        return
+    # In virtual time, the messages of a burst or a batch share a timestamp. On a real server, each has its own.
+    timestamps = {each.seq: each.ts for each in stream.replica.stream.store.messages()}
+    if [*timestamps.values()].count(timestamps.get(int(str(message["seq"])), 0)) == 1:
         draft.noted(f"read messages {draft.stream_name}").append(lane)
 
 
