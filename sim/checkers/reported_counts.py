@@ -12,7 +12,7 @@ from typing import Final, NamedTuple, TypeAlias, final
 
 from refjs.types.units import MILLISECOND, Nanos, Seq
 from sim.checkers.delivery_order import by_consumer
-from sim.checkers.evidence import Evidence, delivery_of, info_request, reported_by
+from sim.checkers.evidence import CREATIONS, DELETIONS, Evidence, delivery_of, info_request, reported_by
 from sim.checkers.expectations import Interest, Removals
 from sim.checkers.leadership import led_by_two
 from sim.checkers.stream_limits import Confirmed
@@ -101,6 +101,8 @@ def stream_counts_true(evidence: Evidence) -> Verdict:
             contents[reports.stream],
             _since(evidence, reports.stream, reports.server, reports.since, reports.at),
         )
+        if _describes_deleted_stream(evidence, reports):
+            continue
         least, most = content.count(0, 0, since, reports.at)
         if not least <= reports.messages <= most:
             findings.append(_misreported(reports, f"a message count of {_between(least, most)}", reports.messages))
@@ -265,6 +267,17 @@ def _positions(deliveries: list[Delivered]) -> list[tuple[Delivered, Seq, Seq]]:
         ends = highest, highest if delivered.delivery == 1 else after - 1
         positions.append((delivered, min(ends), max(ends)))
     return positions
+
+
+def _describes_deleted_stream(evidence: Evidence, report: StreamInfoSeen) -> bool:
+    """Return whether the stream was deleted and not created again, so that the evidence lacks its publishes.
+
+    A leader that is cut off from the others does not learn of the deletion, and still answers (CLU-RD-002).
+    """
+    requests = [each for each in evidence.asked(*CREATIONS, *DELETIONS) if each.record.target == report.stream]
+    deletions = [each.invoked for each in requests if each.record.action in DELETIONS and each.outcome is Outcome.OK]
+    creations = [each for each in requests if each.record.action in CREATIONS and each.invoked < report.at]
+    return bool(deletions) and all(each.completed < max(deletions) for each in creations)
 
 
 def _since(evidence: Evidence, stream: str, server: str, since: Nanos, until: Nanos) -> Nanos:
