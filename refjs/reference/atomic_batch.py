@@ -124,6 +124,7 @@ def check_member(stream: Stream, earlier: list[Message], message: Message) -> Ap
         or schedules.check(config, stream.messages, message)
         or _check_rollup(stream, earlier, schedules.add_rollup(message))
         or _check_room(stream, earlier, message)
+        or counters.check_total(config, stream.find_last(message.subject))
     )
 
 

@@ -93,9 +93,10 @@ class Copier:
         copy = replace(copy, seq=stream.last_seq + 1, timestamp=self.destination.now)
         if not stream.config.allow_msg_counter:
             return copy
-        if not origin.stream.config.allow_msg_counter:
+        last = stream.find_last(subject)
+        if not original.header("Nats-Incr") or counters.check_total(stream.config, last):
             return None
-        return counters.add_sourced(copy, stream.find_last(subject), name, original.subject)
+        return counters.add_sourced(copy, last, name, original.subject)
 
     def _store(self, copy: Message) -> bool:
         """Store a copy, and return False if the destination rejects it.

@@ -37,6 +37,11 @@ def check_missing(config: StreamConfig, message: Message) -> ApiError | None:
     return first_error((is_missing, 10169, "message counter increment is missing"))
 
 
+def check_total(config: StreamConfig, last: Message | None) -> ApiError | None:
+    """Reject an increment if the newest message on its subject is a delete marker, which has no total."""
+    return first_error((config.allow_msg_counter and last and not last.payload, 10172, "message counter is broken"))
+
+
 def read_total(message: Message | None) -> int:
     """Return the total in a stored message. A subject without messages has the total 0."""
     return int(json.loads(message.payload)["val"]) if message else 0

@@ -139,6 +139,8 @@ class Stream:
         if not has_interest:
             return self.store(message, has_interest=False)
 
+        if error := counters.check_total(self.config, self.find_last(message.subject)):
+            return error
         message = self.rewrite(message)
         if error := self.check_size(message):  # The size limit also counts what the server has added (STR-CTR-005).
             return error

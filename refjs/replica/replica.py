@@ -246,7 +246,12 @@ class Replica:
             for message in entry.messages:
                 self.stream.store.add_stray(message.location)
             return Refused(error)
-        return BatchStored([self._publish(message, checked=True) for message in entry.messages])
+        outcomes = [self._publish(message, checked=True) for message in entry.messages]
+        # Only an increment can still fail, if its counter lost its total after the leader's ``check_counters``.
+        refusals = [outcome for outcome in outcomes if isinstance(outcome, Refused)]
+        if len(refusals) == len(outcomes):
+            return refusals[0]
+        return BatchStored([outcome for outcome in outcomes if not isinstance(outcome, Refused)])
 
     def _notify_purged(self, pattern: Subject) -> None:
         """Move consumers past the messages that a purge of ``pattern`` removed (CON-PRG-003).

@@ -10,7 +10,7 @@ from typing import Final, final
 
 from refjs.errors import table
 from refjs.errors.table import ApiError
-from refjs.stream import schedules
+from refjs.stream import counter, schedules
 from refjs.stream.conditions import ABSENT, Conditions, read_conditions
 from refjs.stream.entries import Duplicate, Publish, Refused
 from refjs.stream.expiry import INVALID, NO_TTL
@@ -48,6 +48,18 @@ def check_replacing_schedule(stream: Stream, messages: list[Publish]) -> ApiErro
             rollup = schedules.rolled_up(message, Conditions([]))
             return check_batch(stream, [*messages[:index], rollup])
         written.add(message.subject)
+    return None
+
+
+def check_counters(stream: Stream, messages: list[Publish]) -> ApiError | None:
+    """Return the batch's first error if it increments a subject whose last message has no total (STR-CTR-002).
+
+    The leader asks this before it proposes the batch. Replicas cannot, because older logs contain such batches.
+    """
+    for index, message in enumerate(messages if stream.config.allow_msg_counter else []):
+        last = stream.last_of(message.subject)
+        if last is not None and (last.find_loss() is not None or counter.value_of(last) is None):
+            return check_batch(stream, messages[: index + 1]) or table.MESSAGE_COUNTER_BROKEN
     return None
 
 

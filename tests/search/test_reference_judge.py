@@ -153,3 +153,16 @@ def test_a_message_that_is_consumed_at_once_still_schedules_a_check_for_expiry()
     for _ in range(3):
         builder.publish("%.a")
     assert_agreement(builder)
+
+
+@pytest.mark.req("STR-CTR-002")
+@pytest.mark.parametrize("batch", [{}, {"Nats-Batch-Id": "b", "Nats-Batch-Sequence": "1", "Nats-Batch-Commit": "1"}])
+def test_an_increment_of_a_delete_marker_is_rejected(batch: dict[str, str]) -> None:
+    """The reference, like the core, finds no total in a marker."""
+    builder = TraceBuilder()
+    builder.create(allow_msg_counter=True, allow_atomic=True, max_age=SECOND, subject_delete_marker_ttl=SECOND)
+    builder.publish("%.a", "", headers={"Nats-Incr": "1"})
+    builder.wait(1_500)
+    builder.publish("%.a", "", headers={"Nats-Incr": "1", **batch})
+    comparison = Comparison(builder.trace())
+    assert (comparison.decide().failure, comparison.seen["10172"]) == ("", 1)

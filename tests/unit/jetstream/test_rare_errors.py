@@ -9,11 +9,13 @@ import pytest
 from refjs.account.config import AccountConfig, JetStreamLimits, SecurityConfig, UserConfig
 from refjs.engine.options import BrokerOptions
 from refjs.engine.server_quota import BatchLimits, JetStreamBounds
+from refjs.reference import SECOND, ApiError, PubAck, StreamConfig
 from refjs.testing.virtual import VirtualClient, VirtualServer
 from refjs.types.profile import profile
 from refjs.wire import client as wire
 from refjs.wire.client import ClientParser, MsgReceived
 from tests.support.real_backup import BACKUP
+from tests.support.wire_jetstream import VirtualLink, WireJetStream
 
 
 def _connect(options: BrokerOptions) -> VirtualClient:
@@ -78,7 +80,7 @@ def _plain(server: VirtualServer) -> VirtualClient:
 
 @pytest.mark.req("ERR-10172", "STR-CTR-002")
 def test_incrementing_a_non_counter_message_reports_a_broken_counter() -> None:
-    """Only a restore can put ordinary messages into a counter stream, and they cannot be incremented."""
+    """A restore can put ordinary messages into a counter stream, and they cannot be incremented."""
     client = _plain(VirtualServer())
     config = {"name": "S", "subjects": ["a.>"], "allow_msg_counter": True}
     client.send(wire.pub(b"$JS.API.STREAM.RESTORE.S", json.dumps({"config": config, "state": {}}).encode(), b"inbox.a"))
@@ -87,6 +89,41 @@ def test_incrementing_a_non_counter_message_reports_a_broken_counter() -> None:
     assert "error" not in _answer(client)
     client.send(wire.hpub(b"a.1", b"NATS/1.0\r\nNats-Incr: 1\r\n\r\n", b"", b"inbox.d"))
     assert _answer(client)["error"] == {"code": 400, "err_code": 10172, "description": "message counter is broken"}
+
+
+def _counter_with_marker() -> WireJetStream:
+    """Return a counter stream whose subject ``a`` holds only a delete marker, at sequence 2."""
+    settings = {"allow_msg_counter": True, "allow_atomic": True, "subject_delete_marker_ttl": 9 * SECOND}
+    js = WireJetStream(VirtualLink(), StreamConfig(max_age=SECOND, **settings))
+    js.publish("a", headers={"Nats-Incr": "1"})
+    js.advance(SECOND + SECOND // 2)
+    return js
+
+
+def _increment_in_batch(js: WireJetStream, subjects: str) -> object:
+    for sequence, subject in enumerate(subjects, start=1):
+        headers = {"Nats-Incr": "1", "Nats-Batch-Id": "x", "Nats-Batch-Sequence": str(sequence)}
+        reply = js.publish(subject, headers=headers | ({"Nats-Batch-Commit": "1"} if sequence == len(subjects) else {}))
+    return reply
+
+
+@pytest.mark.req("ERR-10172", "STR-CTR-002", "STR-BAT-006")
+@pytest.mark.parametrize("subjects", ["a", "ba", "ab"])
+def test_a_batch_that_increments_a_delete_marker_stores_nothing(subjects: str) -> None:
+    """Such a batch used to crash the server if the increment came last, and was stored in part otherwise."""
+    js = _counter_with_marker()
+    assert (_increment_in_batch(js, subjects), js.stored()) == (ApiError(10172, "message counter is broken"), [2])
+
+
+@pytest.mark.parametrize(
+    ("subjects", "reply"), [("a", ApiError(10172, "message counter is broken")), ("ba", PubAck(3, batch="x", count=1))]
+)
+def test_a_logged_batch_that_increments_a_delete_marker_is_applied(
+    monkeypatch: pytest.MonkeyPatch, subjects: str, reply: object
+) -> None:
+    """An older log can contain such a batch, and a marker can be committed after the leader has checked one."""
+    monkeypatch.setattr("refjs.jetstream.streams.batch_entries.check_counters", lambda _stream, _messages: None)
+    assert _increment_in_batch(_counter_with_marker(), subjects) == reply
 
 
 @pytest.mark.req("ERR-10064", "STR-SNAP-003")
