@@ -1,8 +1,8 @@
 """Decides when the server deletes a consumer that no client uses.
 
 A consumer with an ``inactive_threshold`` is deleted after it has been idle for that long, whether or not it is durable
-(CON-INA-002). A pull request, an ack or an update restarts the idle time (CON-ACK-015). nats-server adds a random delay
-of up to a second, which this model leaves out.
+(CON-INA-002). A valid pull request, an ack or an update restarts the idle time (CON-ACK-015). nats-server adds a random
+delay of up to a second, which this model leaves out.
 """
 
 from __future__ import annotations

@@ -275,7 +275,6 @@ class JetStream:
             request.status = "503"  # No responders (CON-PUL-016).
             return request
         before = queue.consumer.undelivered()
-        queue.idle_since = self.now
         queue.add(request, self.now)
         # The server sends these two statuses only after it has found a message for the request.
         was_dismissed = request.status in ("423 Nats-Wrong-Pin-Id", "409 Message Size Exceeds MaxBytes")

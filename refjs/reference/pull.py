@@ -85,7 +85,10 @@ class PullQueue:
 
     def add(self, request: PullRequest, now: int) -> None:
         """Queue a pull request and deliver any available messages, or reject the request with a status message."""
-        request.status = self._check_fields(request) or self._check_pin(request, now) or self.check(request)
+        request.status = self._check_fields(request) or self._check_pin(request, now)
+        if not request.status:
+            self.idle_since = now  # Only a valid request counts as activity (CON-INA-001).
+            request.status = self.check(request)
         if request.status == "409 Exceeded MaxWaiting" and request.idle_heartbeat:
             request.status = ""  # The server drops the request, and the client notices the missing heartbeats.
         elif not request.status:

@@ -388,12 +388,13 @@ class ConsumerHost(Worker):
 
     def _ask(self, reply: Subject, body: bytes) -> None:
         service = self.service
-        self._idle.since = self.engine.now
         if isinstance(service, PullRequests):
             if body != self._last_body:
                 self._last_body, self._last_demand = body, decode_pull_request(body)
             if service.ask(reply, self._last_demand):
                 self._searches = True
+            if service.last_valid_request == self.engine.now:
+                self._idle.since = self.engine.now
             self.wake()
         else:
             self.engine.router.post(self.account, reply, b"", len(_PUSH_BASED), _PUSH_BASED)

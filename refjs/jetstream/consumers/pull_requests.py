@@ -122,6 +122,8 @@ class PullRequests(DeliveryService):
         self._queue = self._waiting.queue
         self.pin = self._waiting.pin
         self._last_move: Nanos = 0
+        self.last_valid_request: Nanos = 0
+        """When the latest valid request arrived. An invalid request does not count as activity (CON-INA-001)."""
         """The last time that a pull request was queued or received a message."""
 
     def renew_reply_subjects(self, stream: str) -> None:
@@ -143,6 +145,7 @@ class PullRequests(DeliveryService):
         if groups is not None and groups.has_wrong_pin(demand, self._engine.now):
             self._post(reply, headers.build(b"423 Nats-Pin-Id mismatch", []))
             return False
+        self.last_valid_request = self._engine.now
         if demand.no_wait:
             refusal = self._no_wait_status(demand)
             if refusal:

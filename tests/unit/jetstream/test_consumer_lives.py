@@ -100,6 +100,30 @@ def test_ack_resets_the_inactivity_timer() -> None:
 
 @pytest.mark.req("CON-INA-001")
 @pytest.mark.parametrize(
+    ("config", "request_body", "survives"),
+    [
+        ({}, {"batch": 1, "no_wait": True}, True),
+        ({}, {"batch": "x"}, False),
+        ({"max_batch": 2}, {"batch": 3}, False),
+        ({}, {"batch": 1, "expires": 10, "idle_heartbeat": 1000}, False),
+        ({}, {"batch": 1, "id": "pin"}, False),
+        ({"deliver_subject": "nobody"}, {"batch": 1, "no_wait": True}, False),
+    ],
+)
+def test_only_valid_pull_request_delays_deletion_for_inactivity(
+    config: dict[str, object], request_body: dict[str, object], *, survives: bool
+) -> None:
+    server = VirtualServer()
+    user = User(server)
+    user.create("memory", inactive_threshold=3 * SECOND, **config)
+    server.advance(2 * SECOND)
+    user.client.send(wire.pub(b"$JS.API.CONSUMER.MSG.NEXT.S.C", json.dumps(request_body).encode(), b"unread"))
+    server.advance(2 * SECOND)
+    assert (b"consumer not found" not in user.ask("CONSUMER.INFO.S.C")) == survives
+
+
+@pytest.mark.req("CON-INA-001")
+@pytest.mark.parametrize(
     ("config", "ack", "gone"),
     [
         ({"ack_wait": 3}, b"", 7),
