@@ -26,5 +26,6 @@ def build_marker(config: StreamConfig, expired: Message, remaining: list[Message
 def raise_ttl(config: StreamConfig, message: Message) -> Message:
     """Raise a TTL that is shorter than the marker's, unless each subject holds only one message (STR-SDM-004)."""
     if 0 < message.ttl() < config.subject_delete_marker_ttl and config.max_msgs_per_subject != 1:
-        return message.with_header_set("Nats-TTL", str(config.subject_delete_marker_ttl // SECOND))
+        raised = str(config.subject_delete_marker_ttl // SECOND)
+        return message.without_headers("Nats-TTL").with_headers(("Nats-TTL", raised))
     return message
