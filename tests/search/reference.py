@@ -163,6 +163,8 @@ class Comparison:
         for key, copier in self._reference.copiers.items():
             is_stuck = bool(copier.consumer and copier.consumer.undelivered())
             state = copier.origin, copier.last_copied, is_stuck
+            # Whether the copies before the refused one have been acknowledged yet depends on flow control.
+            require(not (is_stuck and copier.consumer.config.durable), "the acks of a stuck mirror or source")
             origin, position, was_stuck = self._copied.get(key, (copier.origin, 0, False))
             self._copied[key] = state
             if copier.origin and (origin is not copier.origin or (was_stuck and state != (origin, position, True))):

@@ -123,7 +123,10 @@ class Session:
         """Give the stream all its replicas, unless it has them."""
         if self.model.config["num_replicas"] < self.replicas:
             self.servers.await_metadata()
-            config = {**self._requested, "num_replicas": self.replicas}
+            # A seal turns these settings on, and no update may turn them off again.
+            forced = {name: True for name in ("deny_delete", "deny_purge") if self.model.config.get(name)}
+            config = {**self._requested, **forced, "num_replicas": self.replicas}
+            config["allow_rollup_hdrs"] &= not config.get("deny_purge")
             reply = self.client.api("STREAM.UPDATE.S", config)
             assert "error" not in reply, reply
             self._take_config(config, reply)
