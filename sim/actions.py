@@ -25,6 +25,7 @@ from sim.plans.actions import (
     Vary,
     Work,
     appending,
+    default_workload,
     usual,
 )
 
@@ -53,5 +54,6 @@ __all__ = [
     "Vary",
     "Work",
     "appending",
+    "default_workload",
     "usual",
 ]

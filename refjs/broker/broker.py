@@ -380,7 +380,7 @@ class Broker:
         """Return the effects that have accumulated, including one write for each connection with pending output."""
         self._write_logs()
         self.engine.logs.disk.accepted = 0
-        if self.engine.logs.gathers and self.engine.logs.take_sync():
+        if self.engine.logs.gathers and self.engine.logs.take_fsync_request():
             self._ask_for_sync()
             self._awaited_ticket = self._sync_ticket
         effects, self._effects = self._effects, []

@@ -133,7 +133,7 @@ class Logs(ABC):
         Raise ``DiskError`` if the write fails.
         """
 
-    def take_sync(self) -> bool:
+    def take_fsync_request(self) -> bool:
         """Return whether the logs need an fsync before the next periodic fsync, and reset that flag."""
         return False
 
@@ -325,7 +325,7 @@ class LocalLogs(Logs):
         if promised and self._sync_always:
             self.disk.sync_now()
 
-    def take_sync(self) -> bool:
+    def take_fsync_request(self) -> bool:
         if not self._rolled or self._cleaning:
             return False
         self._cleaning, self._rolled = [(log, log.unneeded()) for log in self._rolled], []

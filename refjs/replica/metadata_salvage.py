@@ -9,7 +9,7 @@ from refjs.storage.cipher import Cipher, WrongKey
 from refjs.storage.codec import CorruptData
 from refjs.storage.disk import Disk, Unreadable
 from refjs.storage.read_only_disk import ReadOnlyDisk
-from refjs.storage.records import OVERHEAD, Damage, look
+from refjs.storage.records import OVERHEAD, Damage, parse_record
 from refjs.storage.write_ahead_log import RECORD, Wal
 
 UNASSIGNED: Final = "unborn/"
@@ -69,7 +69,7 @@ class SalvagedLog:
             return
         salt, end = wal.salt_in(data) or _guess_salt(wal, data, records[0].at, records[0].number), damage.at
         for record in records:
-            if look(data, record.at, len(data), salt).problem or record.number < self.next_index:
+            if parse_record(data, record.at, len(data), salt).problem or record.number < self.next_index:
                 continue  # The record was written for another file.
             if record.at > end:
                 self.entries.append(None)
@@ -86,6 +86,6 @@ def _guess_salt(wal: Wal, data: bytes, at: int, number: int) -> int:
     """Return the salt of a log that has lost its header, or 0. The intact record ``number`` is at offset ``at``."""
     for first_index in range(number, max(0, number - at // OVERHEAD - 1), -1):
         salt = wal.salt_for(first_index)
-        if not look(data, at, len(data), salt).problem:
+        if not parse_record(data, at, len(data), salt).problem:
             return salt
     return 0

@@ -35,7 +35,7 @@ from refjs.replica.start_position import find_start, start_to_count_from
 from refjs.storage.body_store import BodyStore
 from refjs.storage.codec import CorruptData, Reader, Writer, digest
 from refjs.stream import paging
-from refjs.stream.atomic_batch import check_batch
+from refjs.stream.batch_validation import check_batch
 from refjs.stream.copied import MIRROR, Copied, PassOver, Positions, Unexpected
 from refjs.stream.copying import copy
 from refjs.stream.entries import (

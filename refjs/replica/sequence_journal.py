@@ -16,7 +16,7 @@ from typing import Final, NamedTuple, final
 
 from refjs.storage.codec import Reader, Writer
 from refjs.storage.disk import Disk, DiskError, Unreadable
-from refjs.storage.records import FRAME_SIZE, OVERHEAD, UNSALTED, look, next_record, pack, salt_of
+from refjs.storage.records import FRAME_SIZE, OVERHEAD, UNSALTED, next_record, pack, parse_record, salt_of
 from refjs.types.units import Seq
 
 _FIELDS: Final = 5
@@ -65,7 +65,7 @@ class SequenceJournal:
         facts: dict[int, Applied] = {}
         at = next_record(data, 0, len(data), UNSALTED)
         while at < len(data):
-            record = look(data, at, len(data), UNSALTED)
+            record = parse_record(data, at, len(data), UNSALTED)
             if record.number == salt_of(name):  # Otherwise, the disk has misdirected another group's write.
                 runs = Reader(zlib.decompress(data[at + FRAME_SIZE : at + FRAME_SIZE + record.size])).u64s()
                 for run in range(0, len(runs), _FIELDS):
@@ -82,7 +82,7 @@ class SequenceJournal:
         except Unreadable:
             return True
         while at < len(data):
-            record = look(data, at, len(data), UNSALTED)
+            record = parse_record(data, at, len(data), UNSALTED)
             if record.size < 0 or record.problem:
                 return True
             at += record.size + OVERHEAD
@@ -96,7 +96,7 @@ class SequenceJournal:
             return False
         end = 0
         while (at := next_record(data, end, len(data), UNSALTED)) < len(data):
-            end = at + look(data, at, len(data), UNSALTED).size + OVERHEAD
+            end = at + parse_record(data, at, len(data), UNSALTED).size + OVERHEAD
         return end == len(data)
 
     def first_indexes(self) -> list[int]:

@@ -12,9 +12,9 @@ from refjs.storage.cipher import WrongKey
 from refjs.storage.codec import CorruptData
 from refjs.storage.log_segments import IN_ENTRY
 from refjs.storage.segments import Segments
-from refjs.stream.conditions import REWRITING_HEADERS
 from refjs.stream.copied import MIRROR, Copied
 from refjs.stream.entries import Publish
+from refjs.stream.publish_headers import REWRITING_HEADERS
 from refjs.types.units import Seq
 
 MARK: Final = Struct("<Q")

@@ -69,7 +69,7 @@ class Monitor:
         if not path.startswith("/"):
             return _not_found()
         if _cleaned(path) != path:
-            return _elsewhere(_cleaned(path) + mark + query)
+            return _redirect(_cleaned(path) + mark + query)
         path = unquote(path)
         if not f"{path}/".startswith(self._base + "/"):
             return _not_found()
@@ -112,7 +112,7 @@ def _not_found() -> Reply:
     return Reply(HTTPStatus.NOT_FOUND, _PLAIN, b"404 page not found\n", shared=False)
 
 
-def _elsewhere(location: str) -> Reply:
+def _redirect(location: str) -> Reply:
     """Return a redirect to the canonical form of a path that contains double slashes or dot segments."""
     link = f'<a href="{escape(location)}">Temporary Redirect</a>.\n\n'
     kind = "text/html; charset=utf-8"

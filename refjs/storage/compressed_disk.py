@@ -25,9 +25,9 @@ from refjs.storage.records import (
     FRAME_SIZE,
     OVERHEAD,
     length,
-    look,
     next_record,
     pack,
+    parse_record,
     salt_of,
     shifted,
 )
@@ -156,7 +156,7 @@ class CompressedDisk:
         first_size = length(self._disk.read_part(job.name, base, FRAME_SIZE), salt) + OVERHEAD
         data = self._disk.read_part(job.name, base, min(max(_STEP, first_size), job.size - base))
         tags, pieces, begin, at = list[int](), list[bytes](), 0, 0
-        while (found := look(data, at, len(data), salt)).size >= 0 and not found.problem:
+        while (found := parse_record(data, at, len(data), salt)).size >= 0 and not found.problem:
             end = at + found.size + OVERHEAD
             tag, piece = found.number + 1, data[at + FRAME_SIZE : end - 1]
             if self._cipher is not None:
@@ -217,7 +217,7 @@ class CompressedDisk:
         """Verify the checksums of a compressed file of ``size`` uncompressed bytes. Return the first problem found."""
         data, salt, at, start = self._disk.read(name + SUFFIX), salt_of(name + SUFFIX), _POINTER_SIZE, 0
         while start < size:
-            found = look(data, at, len(data), salt)
+            found = parse_record(data, at, len(data), salt)
             if found.size < 0 or found.problem or found.number != start + 1:
                 return f"{name}{SUFFIX} is damaged at byte {at}"
             start = _end_of_block(data, at, found.size)
@@ -244,7 +244,7 @@ class CompressedDisk:
     def _record(self, name: str, position: int, size: int, number: int) -> bytes:
         """Return the data of a record of the compressed file, or empty bytes if the record is damaged."""
         data = self._disk.read_part(name + SUFFIX, position, size)
-        found = look(data, 0, len(data), shifted(salt_of(name + SUFFIX), position))
+        found = parse_record(data, 0, len(data), shifted(salt_of(name + SUFFIX), position))
         is_intact = found.size >= 0 and not found.problem and found.number == number
         return data[FRAME_SIZE : FRAME_SIZE + found.size] if is_intact else b""
 
@@ -382,7 +382,7 @@ def _rebuild_table(data: bytes, salt: int) -> _Table:
     """Find the intact blocks of a compressed file. Each damaged range between them is listed as one block."""
     table, at = _Table([0], [_POINTER_SIZE]), next_record(data, _POINTER_SIZE, len(data), salt)
     while at < len(data):
-        found = look(data, at, len(data), salt)
+        found = parse_record(data, at, len(data), salt)
         if found.number:
             if at > table.positions[-1]:
                 table.starts.append(found.number - 1)

@@ -7,7 +7,17 @@ from typing import Final, final
 
 from refjs.storage.body_store import LostBodyError
 from refjs.storage.disk import Disk, Unreadable
-from refjs.storage.records import BAD_FRAME, FRAME_SIZE, OVERHEAD, TORN, UNSALTED, length, look, read_intact, shifted
+from refjs.storage.records import (
+    BAD_FRAME,
+    FRAME_SIZE,
+    OVERHEAD,
+    TORN,
+    UNSALTED,
+    length,
+    parse_record,
+    read_intact,
+    shifted,
+)
 
 _WINDOWS_MAX: Final = 8
 _NEAR: Final = 4 << 10
@@ -44,13 +54,13 @@ class ReadCache:
             intact = read_intact(data, begin, shifted(salt, at))
             if intact is not None:
                 return intact
-            found = look(data, begin, len(data), shifted(salt, at - begin))
+            found = parse_record(data, begin, len(data), shifted(salt, at - begin))
             if found.size == BAD_FRAME:
-                salt, found = UNSALTED, look(data, begin, len(data), UNSALTED)
+                salt, found = UNSALTED, parse_record(data, begin, len(data), UNSALTED)
             if found.size == TORN:  # The record may be complete but longer than the bytes read so far.
                 size = length(data[begin : begin + FRAME_SIZE], shifted(salt, at))
                 data, begin = self._around(number, at, max(size, 0) + OVERHEAD, end)
-                found = look(data, begin, len(data), shifted(salt, at - begin))
+                found = parse_record(data, begin, len(data), shifted(salt, at - begin))
         except Unreadable as error:
             raise LostBodyError(str(error)) from error
         if found.size < 0 or found.problem:

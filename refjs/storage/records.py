@@ -64,7 +64,7 @@ class Damage:
 
 
 @final
-class Found:
+class ParsedRecord:
     """The result of parsing a record: its data ``size`` and ``number``, or a ``problem`` that describes the damage.
 
     ``size`` is ``TORN`` if the record was not completely written, and ``BAD_FRAME`` if even its length is unreadable.
@@ -114,23 +114,23 @@ def written_size(data: bytes) -> int:
     return len(data.rstrip(b"\0"))
 
 
-def look(data: bytes, at: int, written: int, salt: int) -> Found:
+def parse_record(data: bytes, at: int, written: int, salt: int) -> ParsedRecord:
     """Parse the record at offset ``at``. ``written`` is the size of the file without its trailing zeros."""
     if written <= at + FRAME_SIZE:
-        return Found(TORN, 0)
+        return ParsedRecord(TORN, 0)
     size, number, checksum, frame_checksum = _CHECKED.unpack_from(data, at)
     if _crc32(data[at : at + _FRAME.size], shifted(salt, at)) != frame_checksum:
-        return Found(BAD_FRAME, 0, "a record's frame does not check")
+        return ParsedRecord(BAD_FRAME, 0, "a record's frame does not check")
     end = at + FRAME_SIZE + size
     if written <= end:
-        return Found(TORN, number)
+        return ParsedRecord(TORN, number)
     if data[end : end + 1] != _CLOSE or _crc32(data[at + FRAME_SIZE : end]) != checksum:
-        return Found(size, number, "a record's data does not check")
-    return Found(size, number)
+        return ParsedRecord(size, number, "a record's data does not check")
+    return ParsedRecord(size, number)
 
 
 def read_intact(data: bytes, at: int, salt: int) -> tuple[int, bytes] | None:
-    """Return the number and the data of the record at offset ``at``, or None if ``look`` would report anything else.
+    """Return the number and data of the record at offset ``at``, or None unless ``parse_record`` finds it intact.
 
     ``salt`` must be ``shifted`` to the record's offset.
     """
@@ -173,7 +173,7 @@ def next_record(data: bytes, at: int, written: int, salt: int) -> int:
     """Return the offset of the next intact record at or after ``at``, or ``written`` if there is none."""
     while at < written:
         if number_at(data, at + _FRAME.size) == _crc32(data[at : at + _FRAME.size], shifted(salt, at)):
-            found = look(data, at, written, salt)
+            found = parse_record(data, at, written, salt)
             if found.size >= 0 and not found.problem:
                 return at
         # The end marker of the previous record may be damaged too, so search for anything that looks like a frame.
@@ -189,7 +189,7 @@ def find_record(data: bytes, number: int, at: int, written: int, salt: int) -> i
     wanted = number.to_bytes(8, "little")
     offset = data.find(wanted, at + _NUMBER_AT)
     while offset >= 0:
-        found = look(data, offset - _NUMBER_AT, written, salt)
+        found = parse_record(data, offset - _NUMBER_AT, written, salt)
         if found.size >= 0 and not found.problem:
             return offset - _NUMBER_AT
         offset = data.find(wanted, offset + 1)
@@ -254,7 +254,7 @@ class RecordReader:
         records: list[bytes] = []
         for number in range(at, after):
             start = offsets[number] - begin
-            found = look(data, start, len(data), shifted(self._salt, begin))
+            found = parse_record(data, start, len(data), shifted(self._salt, begin))
             if found.size < 0 or found.problem or found.number != self.first_index + number:
                 break
             records.append(data[start + FRAME_SIZE : start + FRAME_SIZE + found.size])

@@ -42,11 +42,11 @@ from refjs.storage.records import (
     combine,
     find_record,
     length,
-    look,
     next_record,
     number_at,
     pack,
     pack_loose,
+    parse_record,
     salt_of,
     shifted,
     written_size,
@@ -315,7 +315,7 @@ class Segments:
                 return f"{name} is damaged at byte 0"
             at, salt = HEADER_SIZE + _HEADER.unpack_from(data)[5], self._salt_in(number, data)
         while at < size:
-            record = look(data, at, len(data), salt)
+            record = parse_record(data, at, len(data), salt)
             if record.size < 0 or record.problem:
                 return f"{name} is damaged at byte {at}"
             at += record.size + OVERHEAD
@@ -372,7 +372,7 @@ class Segments:
         if not whole:  # The file header is damaged, so the checkpoint's length is unknown. Scan for the first record.
             at = max(at, find_record(data, self.next_index, at, written, salt))
         while at < len(data):
-            record = look(data, at, written, salt)
+            record = parse_record(data, at, written, salt)
             if record.size == TORN:
                 break
             if record.problem or (record.number and record.number < self.next_index):
@@ -407,7 +407,7 @@ class Segments:
     def _index_at(self, data: bytes, at: int, written: int) -> int:
         """Return the index of the first entry at or after the offset ``at``, or 1 if there is none."""
         while at < written:
-            record = look(data, at, written, self.salt)
+            record = parse_record(data, at, written, self.salt)
             if record.problem or record.size == TORN:
                 break
             if record.number:
@@ -617,7 +617,7 @@ class Segments:
             index, data = self._windows.record(number, at, self._salt_of(number))
             return index, self._open_sealed(data, number, at)
         data = self._find_gathered(at)
-        record = look(data, 0, len(data), shifted(self.salt, at))
+        record = parse_record(data, 0, len(data), shifted(self.salt, at))
         if record.size < 0 or record.problem:
             raise LostBodyError(f"{self.name(number)} is damaged at byte {at}")
         return record.number, self._open_sealed(data[FRAME_SIZE : FRAME_SIZE + record.size], number, at)
@@ -665,7 +665,7 @@ class Segments:
         found: list[tuple[int, int, bytes]] = []
         is_log = self.usage.log_layout(number)[0] > 0
         while (at := next_record(data, at, len(data), salt)) < len(data):
-            record = look(data, at, len(data), salt)
+            record = parse_record(data, at, len(data), salt)
             content = data[at + FRAME_SIZE : at + FRAME_SIZE + record.size]
             with suppress(WrongKey):
                 if not record.number and not written_size(content):

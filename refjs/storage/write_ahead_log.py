@@ -43,10 +43,10 @@ from refjs.storage.records import (
     UNSALTED,
     Damage,
     RecordReader,
-    look,
     next_record,
     number_at,
     pack,
+    parse_record,
     salt_of,
     shifted,
     written_size,
@@ -241,7 +241,7 @@ class Wal:
         records: list[bytes] = []
         at, written = self._size, written_size(data)
         while at < len(data):
-            found = look(data, at, written, self.salt)
+            found = parse_record(data, at, written, self.salt)
             if found.size == TORN:
                 break
             problem = found.problem
@@ -402,7 +402,7 @@ class Wal:
         salt = self.salt_in(data)
         at = next_record(data, 0, written, salt)
         while at < written:
-            found = look(data, at, written, salt)
+            found = parse_record(data, at, written, salt)
             last = max(last, found.number)
             at = next_record(data, at + found.size + OVERHEAD, written, salt)
         return last
@@ -418,7 +418,7 @@ class Wal:
         end, salt = (0, self.salt) if isinstance(head, str) else (head.begin + head.length, head.salt)
         damaged = 0
         while (at := next_record(data, end, written, salt)) < written:
-            found = look(data, at, written, salt)
+            found = parse_record(data, at, written, salt)
             with suppress(WrongKey):  # The copy is not rewritten when the key changes.
                 records[found.number] = self._opened(data[at + FRAME_SIZE : at + FRAME_SIZE + found.size], RECORD)
             damaged, end = damaged + at - end, at + found.size + OVERHEAD
@@ -445,7 +445,7 @@ class Wal:
         checkpoint = repair(data[head.begin : end].ljust(head.length, b"\0"), guarded)
         records: list[bytes] = []
         while end < written:
-            found = look(data, end, written, head.salt)
+            found = parse_record(data, end, written, head.salt)
             if found.size < 0 or found.problem or found.number != head.first_index + len(records):
                 break
             records.append(data[end + FRAME_SIZE : end + FRAME_SIZE + found.size])

@@ -9,9 +9,9 @@ from __future__ import annotations
 
 from refjs.errors import table
 from refjs.errors.table import ApiError
-from refjs.stream.conditions import Conditions, read_conditions
 from refjs.stream.counter_sources import count_copy
 from refjs.stream.entries import Duplicate, Publish, PublishOutcome, Refused, Stored
+from refjs.stream.publish_headers import Conditions, read_conditions
 from refjs.stream.stream import Stream
 from refjs.types.config import Discard
 from refjs.types.units import Seq

@@ -7,7 +7,7 @@ from typing import Final
 
 from refjs.errors import table
 from refjs.errors.table import ApiError
-from refjs.stream.conditions import ABSENT, Conditions
+from refjs.stream.publish_headers import ABSENT, Conditions
 from refjs.types.message import StoredMessage
 
 _INTEGER: Final = re.compile(rb"[+-]?[0-9]+")

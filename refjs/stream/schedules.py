@@ -12,10 +12,10 @@ from typing import Final, final
 from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.storage.codec import Reader, Writer
-from refjs.stream.conditions import Conditions
 from refjs.stream.cron import Cron, Offset, parse_cron, utc
 from refjs.stream.entries import Fire, Publish, made_from
 from refjs.stream.expiry import INVALID, NO_TTL, parse_ttl
+from refjs.stream.publish_headers import Conditions
 from refjs.stream.store import MessageStore
 from refjs.subject.grammar import is_publishable, is_valid_config_subject, is_valid_literal, matches
 from refjs.types.config import StreamConfig

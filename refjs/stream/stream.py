@@ -16,7 +16,6 @@ from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.storage.body_store import BodyStore
 from refjs.stream import counter, schedules
-from refjs.stream.conditions import ABSENT, Conditions, read_conditions
 from refjs.stream.counter_sources import carry_over
 from refjs.stream.duplicate_window import DuplicateWindow, concealed, is_concealed
 from refjs.stream.entries import (
@@ -42,6 +41,7 @@ from refjs.stream.entries import (
 )
 from refjs.stream.expiry import INVALID, NO_TTL, Expiry
 from refjs.stream.limits import ENFORCEMENT_ORDER, Limit, is_enforced
+from refjs.stream.publish_headers import ABSENT, Conditions, read_conditions
 from refjs.stream.schedules import Schedules
 from refjs.stream.search import common_beginning, last_matching
 from refjs.stream.sequence_limits import LAST_START, START_TOO_FAR

@@ -22,7 +22,7 @@ from sim.clients.session import Answer
 from sim.clients.workload import Workload
 from sim.histories.history import History
 from sim.histories.records import Began, Ended, Invoked, Mark, Placed, Quieted
-from sim.plans.actions import STREAM, AddStream, clients_of, usual
+from sim.plans.actions import STREAM, AddStream, clients_of, default_workload
 from sim.world.world import NEVER, World
 
 KILL_AT_NS: Final[Nanos] = 5 * SECOND
@@ -58,7 +58,7 @@ def record(servers: Servers, *, kills: int = 1) -> History:
     live = Live(World(0))
     history = History(live)
     names = tuple(servers.addresses)
-    actions = (AddStream(0, config={"allow_direct": True}), *usual(every_ms=40, workers=2)[1:])
+    actions = (AddStream(0, config={"allow_direct": True}), *default_workload(every_ms=40, workers=2)[1:])
     app = Application(live, DirectDialer(live, servers.addresses), history, names, epoch_ns=live.epoch_ns)
     force = Workload(app, actions)
     history.add(Began("recorded", 0, names, clients_of(actions), force.consumers))

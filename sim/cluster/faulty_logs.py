@@ -10,7 +10,7 @@ from refjs.raft.durable_state import DiskStore
 from refjs.raft.encoding import decode_entry, encode_entry, encode_snapshot
 from refjs.raft.messages import Entry, EntryKind, Members, Peers, Snapshot
 from refjs.storage.codec import CorruptData
-from refjs.storage.records import FRAME_SIZE, OVERHEAD, look, written_size
+from refjs.storage.records import FRAME_SIZE, OVERHEAD, parse_record, written_size
 from refjs.storage.write_ahead_log import Recovery, Wal
 from sim.cluster.profiles import KnownBug, Profile
 from sim.world.disk import SimDisk
@@ -72,7 +72,7 @@ def _readable(data: bytes, begin: int, salt: int) -> dict[int, bytes]:
     found: dict[int, bytes] = {}
     at, solid = begin, written_size(data)
     while at + OVERHEAD <= solid:
-        record = look(data, at, solid, salt)
+        record = parse_record(data, at, solid, salt)
         if record.size >= 0 and not record.problem:
             found[record.number] = data[at + FRAME_SIZE : at + FRAME_SIZE + record.size]
             at += record.size + OVERHEAD

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from sim.checkers.catalogue import PROPERTY_IDS
 from sim.checkers.evidence import Evidence, Publish
 from sim.histories.records import Observed, Outcome
-from sim.plans.actions import Action, appending, usual
+from sim.plans.actions import Action, appending, default_workload
 from sim.plans.plan import Plan
 from sim.scenarios.registry import scenario_named
 from sim.scenarios.scenario import Scenario, collect_garbage, generate_plan, infrequent_gc, run
@@ -35,12 +35,12 @@ def measure() -> dict[str, float]:
     A run with publishers lasts ``_BUSY`` or ``_BUSIEST`` milliseconds.
     """
     cluster, raft = scenario_named("leader_crash"), scenario_named("raft_group")
-    ten = usual(publishers=1, workers=0, every_ms=92, count=_ENDLESS)
-    worked_on = usual(publishers=1, every_ms=92, count=_ENDLESS)
-    hundred = usual(publishers=10, workers=0, every_ms=92, count=_ENDLESS)
+    ten = default_workload(publishers=1, workers=0, every_ms=92, count=_ENDLESS)
+    worked_on = default_workload(publishers=1, every_ms=92, count=_ENDLESS)
+    hundred = default_workload(publishers=10, workers=0, every_ms=92, count=_ENDLESS)
     appends = appending(publishers=1, every_ms=94, count=_ENDLESS)
     return {
-        "simulated s/s, 3 servers idle": _speed(cluster, usual(publishers=0, workers=0), _IDLE),
+        "simulated s/s, 3 servers idle": _speed(cluster, default_workload(publishers=0, workers=0), _IDLE),
         "simulated s/s, 3 servers, 10 pub/s and a worker": _speed(cluster, worked_on, _BUSY),
         "simulated s/s, 3 servers, 10 pub/s": _speed(cluster, ten, _BUSY),
         "simulated s/s, 3 servers, 100 pub/s": _speed(cluster, hundred, _BUSIEST),
@@ -58,7 +58,9 @@ def exercise() -> None:
     _short_profiles_per_second()
     _runs_per_second(scenario_named("chaos"))
     for publishers in range(2):
-        _speed(scenario_named("leader_crash"), usual(publishers=publishers, workers=0, every_ms=92), _PROFILE_MS)
+        _speed(
+            scenario_named("leader_crash"), default_workload(publishers=publishers, workers=0, every_ms=92), _PROFILE_MS
+        )
 
 
 def _speed(scenario: Scenario, clients: tuple[Action, ...], end_ms: int) -> float:
@@ -68,7 +70,7 @@ def _speed(scenario: Scenario, clients: tuple[Action, ...], end_ms: int) -> floa
 def _short_profiles_per_second() -> float:
     """Return the number of short chaos runs per second, including checking, using the fastest time for each seed."""
     scenario = scenario_named("chaos")
-    clients = usual(publishers=1, workers=0, every_ms=192)
+    clients = default_workload(publishers=1, workers=0, every_ms=192)
     taken: list[list[float]] = [[] for _ in range(_CHAOS_SEEDS)]
     with infrequent_gc():
         for _ in range(_CHAOS_ROUNDS):

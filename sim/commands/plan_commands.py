@@ -81,7 +81,7 @@ def read(path: Path) -> Kept:
     return Kept(plan, plan.came_to.history if plan.came_to else "")
 
 
-def follow(plan: Plan, *, scenario: str = "", seed: int | None = None) -> Run:
+def run_plan(plan: Plan, *, scenario: str = "", seed: int | None = None) -> Run:
     """Run a plan. The scenario and the seed default to the values stored in the plan."""
     name = scenario or plan.scenario
     if not name:
@@ -94,7 +94,7 @@ def replay(args: Namespace) -> int:
     """Rerun a saved plan or history, and report whether the new history is identical."""
     with Progress(f"replaying {args.file}"):
         kept = read(args.file)
-        outcome = follow(_plan_in(kept, args.file))
+        outcome = run_plan(_plan_in(kept, args.file))
     same = kept.fingerprint == outcome.history.fingerprint()
     if args.json:
         more = {"scenario": outcome.scenario, "seed": outcome.seed, "expected": kept.fingerprint, "same": same}
@@ -143,7 +143,7 @@ def shrink_plan(args: Namespace) -> int:
         failing = _failing(args)
         best, interrupted = failing, False
         try:
-            for shrunk in shrink(failing, follow):
+            for shrunk in shrink(failing, run_plan):
                 best = shrunk.best
                 progress.update(description=_progress(shrunk))
         except KeyboardInterrupt:
@@ -168,7 +168,7 @@ def _failing(args: Namespace) -> Run:
     if not path.exists():
         there = ", ".join(SCENARIOS)
         raise BadPlanError(f"{args.what!r} is neither a file nor a scenario; the scenarios are {there}")
-    return follow(with_profile(_plan_in(read(path), path), args.profile))
+    return run_plan(with_profile(_plan_in(read(path), path), args.profile))
 
 
 def _plan_in(kept: Kept, path: Path) -> Plan:
@@ -182,7 +182,7 @@ def _plan_in(kept: Kept, path: Path) -> Plan:
 def _history(path: Path) -> History:
     """Return the history stored in a file. If the file holds a plan, run the plan and return its history."""
     kept = read(path)
-    return kept.history if kept.history is not None else follow(_plan_in(kept, path)).history
+    return kept.history if kept.history is not None else run_plan(_plan_in(kept, path)).history
 
 
 def _print_divergence(console: Console, one: History, other: History) -> None:

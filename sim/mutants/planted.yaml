@@ -86,7 +86,7 @@
   faulty: pass
 - name: an atomic batch overfills a discard-new stream
   story: The max_msgs check of an atomic batch ignores the batch's earlier messages.
-  module: refjs.stream.atomic_batch
+  module: refjs.stream.batch_validation
   function: _BatchChecker._check_room
   sound: len(store) + self._count
   faulty: len(store)

@@ -101,7 +101,7 @@
 # stream stores the batch twice.
 - name: a retried atomic batch is stored twice
   story: An atomic batch checks its message IDs against each other, but not against the duplicate window.
-  module: refjs.stream.atomic_batch
+  module: refjs.stream.batch_validation
   function: _BatchChecker._check_id
   sound: conditions.msg_id in self._ids or self._stream.window.find(conditions.msg_id, message.timestamp)
   faulty: conditions.msg_id in self._ids

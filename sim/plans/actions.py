@@ -496,7 +496,7 @@ _ENDINGS: Final = {
 }
 
 
-def usual(
+def default_workload(
     *, publishers: int = 2, workers: int = 1, every_ms: int = 200, count: int = 1_000, replicas: int = 3
 ) -> tuple[Action, ...]:
     """Return the default workload: one stream, publishers named ``p1`` onwards, and workers named ``c1`` onwards."""
@@ -505,6 +505,10 @@ def usual(
         adding.append(AddConsumer(0, config={"ack_wait": 5_000_000_000}))
     publishing = [Publish(0, f"p{n}", count, every_ms, again_one_in=10) for n in range(1, publishers + 1)]
     return (*adding, *publishing, *(Pull(0, f"c{n}", work_ms=20) for n in range(1, workers + 1)))
+
+
+usual = default_workload
+"""The former name of ``default_workload``."""
 
 
 def appending(*, publishers: int = 2, every_ms: int = 200, count: int = 1_000) -> tuple[Action, ...]:

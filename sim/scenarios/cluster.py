@@ -13,7 +13,7 @@ from typing import Final, TypeAlias
 from refjs.types.rng import Rng
 from sim.cluster.jetstream_cluster import JetStreamCluster
 from sim.faults import LEADER, BadWeather, Fault, Kill, Partition, PowerFailure, Upgrade
-from sim.plans.actions import STREAM, AddStream, usual
+from sim.plans.actions import STREAM, AddStream, default_workload
 from sim.plans.plan import Plan
 from sim.scenarios import chaos_plan
 from sim.scenarios.scenario import Scenario
@@ -116,7 +116,9 @@ def chaos() -> Scenario:
 def chaos_of_five() -> Scenario:
     """Return the ``chaos`` scenario for five servers and a stream with five replicas."""
     question = "The `chaos` scenario runs on five servers. Does the cluster tolerate two simultaneous failures?"
-    return replace(chaos(), name="chaos_of_five", question=question, setup=Setup(servers=5), clients=usual(replicas=5))
+    return replace(
+        chaos(), name="chaos_of_five", question=question, setup=Setup(servers=5), clients=default_workload(replicas=5)
+    )
 
 
 def mirrors() -> Scenario:
@@ -129,7 +131,7 @@ def mirrors() -> Scenario:
     question = "A stream is mirrored and sourced while servers are killed or partitioned. Do the copies match it?"
     scenario = with_recurring_faults("mirrors", question, generate_faults)
     copying = AddStream(0, "TWIN", mirror=STREAM), AddStream(0, "COPY", sources=(STREAM,))
-    return replace(scenario, clients=(*usual(), *copying))
+    return replace(scenario, clients=(*default_workload(), *copying))
 
 
 def with_recurring_faults(name: str, question: str, generate_faults: FaultGenerator) -> Scenario:

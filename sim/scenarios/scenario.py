@@ -21,7 +21,7 @@ from sim.cluster.profiles import PROFILES
 from sim.faults import Reconfigure, Upgrade
 from sim.histories.history import History
 from sim.histories.records import Began, Ended, Failed
-from sim.plans.actions import ADMINISTRATOR, Action, clients_of, usual
+from sim.plans.actions import ADMINISTRATOR, Action, clients_of, default_workload
 from sim.plans.nemesis import Deployment, Nemesis
 from sim.plans.plan import BadPlanError, Plan, check, with_trace_files
 from sim.scenarios.crashes import crash_record
@@ -81,7 +81,7 @@ class Scenario:
     question: str
     deploy: Deploy
     plan: Planner
-    clients: tuple[Action, ...] = usual()
+    clients: tuple[Action, ...] = default_workload()
     setup: Setup = field(default_factory=Setup)
     properties: tuple[str, ...] = tuple(PROPERTY_IDS)
     checkers: tuple[CustomChecker, ...] = ()

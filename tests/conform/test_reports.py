@@ -29,7 +29,7 @@ from refjs.conform.interpreter import VectorRun
 from refjs.conform.link import CANNOT_CONNECT, Arrival, Link
 from refjs.conform.reports import failures, output, scripts
 from refjs.conform.reports.as_vector import as_vector
-from refjs.conform.reports.attribution import ORIGINAL_PHRASES
+from refjs.conform.reports.old_rule_search import ORIGINAL_PHRASES
 from refjs.conform.reports.steps import steps_in_words
 from refjs.conform.traces.play import play
 from refjs.conform.traces.player import LOST

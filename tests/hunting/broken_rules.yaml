@@ -92,12 +92,12 @@
   faulty: 'if 0 < config.max_bytes <= store.bytes + size and freed < size:'
 
 - name: rule 18
-  module: refjs.stream.conditions
+  module: refjs.stream.publish_headers
   sound: self.rollup = value.lower()
   faulty: self.rollup = value
 
 - name: rule 19
-  module: refjs.stream.conditions
+  module: refjs.stream.publish_headers
   sound: 'for line in reversed(lines):'
   faulty: 'for line in lines:'
 
@@ -302,22 +302,22 @@
   faulty: pending -= 0
 
 - name: rule 60
-  module: refjs.stream.atomic_batch
+  module: refjs.stream.batch_validation
   sound: 'if conditions.msg_id in self._ids or self._stream.window.find(conditions.msg_id, message.timestamp):'
   faulty: 'if conditions.msg_id in self._ids:'
 
 - name: rule 61
-  module: refjs.stream.atomic_batch
+  module: refjs.stream.batch_validation
   sound: running = self._stream.store.last_seq + self._count
   faulty: running = self._stream.store.last_seq
 
 - name: rule 62
-  module: refjs.stream.atomic_batch
+  module: refjs.stream.batch_validation
   sound: 'if 0 < config.max_msgs <= len(store) + self._count:'
   faulty: 'if 0 < config.max_msgs <= len(store):'
 
 - name: rule 63
-  module: refjs.stream.atomic_batch
+  module: refjs.stream.batch_validation
   sound: 'if conditions.rollup == b"all" and self._count:'
   faulty: 'if False:'
 

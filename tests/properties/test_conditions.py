@@ -8,7 +8,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from refjs.stream.conditions import read_conditions
+from refjs.stream.publish_headers import read_conditions
 from refjs.wire import headers
 
 NAMES: Final = st.sampled_from(

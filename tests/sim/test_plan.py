@@ -12,7 +12,18 @@ from sim.checkers.verdict import Kind
 from sim.commands.plan_page import PAGE, updated
 from sim.faults import Kill, Partition, Reshape, SlowClient
 from sim.histories.records import Outcome
-from sim.plans.actions import AddConsumer, AddStream, Ask, Crash, Follow, Publish, Pull, Scale, describe_action, usual
+from sim.plans.actions import (
+    AddConsumer,
+    AddStream,
+    Ask,
+    Crash,
+    Follow,
+    Publish,
+    Pull,
+    Scale,
+    default_workload,
+    describe_action,
+)
 from sim.plans.plan import BadPlanError, Plan, check, load_plan, parse_plan
 from sim.scenarios.registry import SCENARIOS
 from sim.scenarios.scenario import generate_plan, run
@@ -145,13 +156,16 @@ def test_unknown_server_or_client_name_is_refused() -> None:
     with pytest.raises(BadPlanError, match="the fault at 3 ms names the unknown server 'n9'; choose from n1, n2, n3"):
         check(Plan(5, 6, (Partition(3, 1, ("n9",)),)))
     with pytest.raises(BadPlanError, match="the crash at 4 ms names the unknown client 'p9'; choose from p1, p2, c1"):
-        check(Plan(5, 6, clients=(*usual(), Crash(4, "p9", 1))))
+        check(Plan(5, 6, clients=(*default_workload(), Crash(4, "p9", 1))))
 
 
 @pytest.mark.parametrize(
     ("plan", "says"),
     [
-        (Plan(5, 6, (SlowClient(3, 1, "p9"),), usual()), "at 3 ms names the unknown client 'p9'; choose from p1, p2, "),
+        (
+            Plan(5, 6, (SlowClient(3, 1, "p9"),), default_workload()),
+            "at 3 ms names the unknown client 'p9'; choose from p1, p2, ",
+        ),
         (Plan(5, 6, (Reshape(3, 1, ("leader",)),)), "at 3 ms must list its members by name, not as 'leader'"),
         (Plan(5, 6, clients=(Publish(0, "n1", 1),)), "no client can be called 'n1'"),
         (Plan(5, 6, clients=(Publish(0, "admin", 1),)), "no client can be called 'admin'"),

@@ -16,7 +16,7 @@ from sim.analysis.divergence import first_divergence
 from sim.checkers.catalogue import PROPERTY_IDS
 from sim.checkers.evidence import Evidence
 from sim.checkers.verdict import Kind
-from sim.commands.plan_commands import follow, recheck
+from sim.commands.plan_commands import recheck, run_plan
 from sim.faults import Kill, LostDisk
 from sim.histories.history import History
 from sim.histories.records import Began, Ended, Failed, Quieted
@@ -161,15 +161,15 @@ def test_failing_plan_shrinks_to_a_few_faults_and_publishes() -> None:
     loss = Failure(Kind.SAFETY, "P3")
     failing = next(found for seed in range(10) if loss.seen_in((found := run(scenario, seed)).result))
 
-    def follow(plan: Plan) -> Run:
+    def run_plan(plan: Plan) -> Run:
         return run(scenario, plan.seed or 0, plan)
 
-    *_, last = shrink(failing, follow)
+    *_, last = shrink(failing, run_plan)
     faults, publishes, _, _ = size(last.best.plan)
 
     assert faults <= 2 < len(failing.plan.faults)
     assert publishes <= 12
-    assert loss.seen_in(follow(last.best.plan).result)
+    assert loss.seen_in(run_plan(last.best.plan).result)
 
 
 def test_interrupted_shrink_has_a_smaller_failing_plan() -> None:
@@ -205,7 +205,7 @@ def test_shrink_skips_candidates_that_are_invalid_plans(lost: Path) -> None:
     def refuse(plan: Plan) -> Run:
         raise BadPlanError(f"{len(plan.clients or ())} clients have no stream")
 
-    failing = follow(load_plan(lost))
+    failing = run_plan(load_plan(lost))
     *_, last = shrink(failing, refuse)
 
     assert last.runs > 1
@@ -283,7 +283,7 @@ def test_shrink_removes_an_unneeded_stream_with_its_clients() -> None:
 
 def test_shrink_tries_nothing_after_its_time_budget(lost: Path) -> None:
     """If the time is already over, the result is the original run."""
-    failing = follow(load_plan(lost))
+    failing = run_plan(load_plan(lost))
     *_, last = shrink(failing, lambda _: pytest.fail("nothing is to be run"), is_over=lambda: True)
 
     assert last.best is failing

@@ -16,9 +16,9 @@ from msgspec.structs import replace
 
 from refjs.conform.deviation import Deviation
 from refjs.conform.levels import level_of
-from refjs.conform.reports.attribution import keywords_of, ranked
 from refjs.conform.reports.contrast import Kind, code_of, contrast_of, endpoint, step_of
 from refjs.conform.reports.identity import symptom_of
+from refjs.conform.reports.old_rule_search import keywords_of, ranked
 from refjs.conform.reports.vector_steps import steps_of
 from refjs.conform.run import NO_LEVEL, Report
 

@@ -9,7 +9,7 @@ from refjs.jetstream.consumers.acks import Answer
 from refjs.jetstream.streams.fast_batches import Propose
 from refjs.replica.entries import PublishBatch
 from refjs.replica.outcomes import GroupOutcome
-from refjs.stream.atomic_batch import check_counters, check_replacing_schedule, check_terms, choose_fast_outcome
+from refjs.stream.batch_validation import check_counters, check_replacing_schedule, check_terms, choose_fast_outcome
 from refjs.stream.entries import Duplicate, Publish, Refused
 from refjs.stream.stream import Stream
 from refjs.types.units import Nanos

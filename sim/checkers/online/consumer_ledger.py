@@ -51,22 +51,22 @@ Difference = tuple[str, object, object]
 class _Delivery:
     """A message that was delivered but not acknowledged."""
 
-    __slots__ = ("count", "is_put_off", "until")
+    __slots__ = ("count", "is_delayed", "until")
 
     def __init__(self, until: Nanos) -> None:
         self.count = 1
-        self.is_put_off = False
+        self.is_delayed = False
         """Whether a client has sent a NAK that delays redelivery until the time ``until``."""
         self.until: Nanos | None = until
         """The time at which the ack wait expires, or None if redelivery is due immediately or the time is unknown."""
 
 
 @final
-class _Account:
+class _ConsumerModel:
     """The expected state of one consumer that requires acks, derived from the stream's Raft log."""
 
     def __init__(self, config: ConsumerConfig) -> None:
-        self.unanswered: dict[Seq, _Delivery] = {}
+        self.unacked: dict[Seq, _Delivery] = {}
         self._config = config
         self._revision = 0
         self._highest: Seq = 0
@@ -78,22 +78,22 @@ class _Account:
                 for seq in entry.seqs:
                     self._deliver(seq, entry.timestamp)
             case Acknowledge() | Terminate() if self._config.ack_policy is AckPolicy.ALL:
-                self.unanswered = {seq: known for seq, known in self.unanswered.items() if seq > entry.seq}
+                self.unacked = {seq: known for seq, known in self.unacked.items() if seq > entry.seq}
             case Acknowledge() | Terminate():
-                self.unanswered.pop(entry.seq, None)
+                self.unacked.pop(entry.seq, None)
             case AcknowledgeEach():
                 for seq in entry.seqs:
-                    self.unanswered.pop(seq, None)
-            case InProgress() if entry.seq in self.unanswered:
-                known = self.unanswered[entry.seq]
-                known.until, known.is_put_off = entry.timestamp + self._wait(known.count), False
-            case Nak() if entry.seq in self.unanswered:
-                known = self.unanswered[entry.seq]
+                    self.unacked.pop(seq, None)
+            case InProgress() if entry.seq in self.unacked:
+                known = self.unacked[entry.seq]
+                known.until, known.is_delayed = entry.timestamp + self._wait(known.count), False
+            case Nak() if entry.seq in self.unacked:
+                known = self.unacked[entry.seq]
                 grown = self._wait(known.count) - self._wait(1)
                 known.until = entry.timestamp + entry.delay + grown if entry.delay > 0 else None
-                known.is_put_off = entry.delay > 0
+                known.is_delayed = entry.delay > 0
             case Reset():
-                self.unanswered.clear()
+                self.unacked.clear()
                 self._revision, self._highest = self._revision + 1, 0
             case Reconfigure():
                 self.change(decode_consumer_config(entry.config))
@@ -104,17 +104,17 @@ class _Account:
         """Apply a new consumer configuration, and mark the redelivery deadlines of unacked messages as unknown."""
         self._config = config
         self._revision += 1
-        for known in self.unanswered.values():
+        for known in self.unacked.values():
             known.until = None
 
     def _deliver(self, seq: Seq, timestamp: Nanos) -> None:
-        known = self.unanswered.get(seq)
+        known = self.unacked.get(seq)
         if known is not None:
             known.count += 1
-            known.until, known.is_put_off = timestamp + self._wait(known.count), False
+            known.until, known.is_delayed = timestamp + self._wait(known.count), False
         elif seq > self._highest:  # A lower sequence belongs to a message that was already acknowledged.
             self._highest = seq
-            self.unanswered[seq] = _Delivery(timestamp + self._wait(1))
+            self.unacked[seq] = _Delivery(timestamp + self._wait(1))
 
     def _wait(self, count: int) -> Nanos:
         backoff = self._config.backoff
@@ -129,7 +129,7 @@ class Ledger:
         self.index = 0
         self._committed: deque[Entry] = deque()
         """Committed entries that are not applied yet, because the servers being compared may not have reached them."""
-        self._accounts: dict[str, _Account] = {}
+        self._models: dict[str, _ConsumerModel] = {}
         self._restored: set[str] = set()
         """The consumers that came from a backup. The log does not show how they reached their state."""
         self._is_whole = True
@@ -162,17 +162,19 @@ class Ledger:
             return
         store, config = replica.stream.store, replica.stream.config
         limits = config.max_msgs, config.max_bytes, config.max_age, config.max_msgs_per_subject
-        may_go = self._removes or any(limit > 0 for limit in limits) or config.allow_rollup_hdrs or config.allow_msg_ttl
-        may_go = may_go or (config.retention is Retention.WORK_QUEUE and self._is_copied)
-        for name, account in self._accounts.items():
+        may_remove = (
+            self._removes or any(limit > 0 for limit in limits) or config.allow_rollup_hdrs or config.allow_msg_ttl
+        )
+        may_remove = may_remove or (config.retention is Retention.WORK_QUEUE and self._is_copied)
+        for name, model in self._models.items():
             consumer = replica.consumers.get(name)
-            if consumer is None or not _is_followed(consumer.config):
+            if consumer is None or not _can_model(consumer.config):
                 continue
-            there = {seq: known for seq, known in account.unanswered.items() if seq in store}
-            if config.retention is not Retention.LIMITS and not may_go and len(there) < len(account.unanswered):
-                gone = tuple([seq for seq in account.unanswered if seq not in there])
+            stored = {seq: known for seq, known in model.unacked.items() if seq in store}
+            if config.retention is not Retention.LIMITS and not may_remove and len(stored) < len(model.unacked):
+                gone = tuple([seq for seq in model.unacked if seq not in stored])
                 yield f"set of unacknowledged messages of {name} that the stream has removed", "none", gone
-            yield from _compared(consumer, there)
+            yield from _compare_consumer(consumer, stored)
 
     def _read(self, entry: Entry) -> None:
         self.index = entry.index
@@ -182,18 +184,18 @@ class Ledger:
             case Publish() | Publishes() | ReleaseForConsumer():
                 pass
             case ForConsumer() as reported:
-                if reported.name in self._accounts:
-                    self._accounts[reported.name].apply(reported.entry)
+                if reported.name in self._models:
+                    self._models[reported.name].apply(reported.entry)
                     self._acked.setdefault(reported.name, set()).update(_acked_by(reported.entry))
             case CreateConsumer() as created:
                 config = decode_consumer_config(created.config)
                 self._is_copied = self._is_copied or config.sourcing or config.direct
-                if created.name in self._accounts:
-                    self._accounts[created.name].change(config)
+                if created.name in self._models:
+                    self._models[created.name].change(config)
                 elif created.name not in self._restored:
-                    self._accounts[created.name] = _Account(config)
+                    self._models[created.name] = _ConsumerModel(config)
             case DeleteConsumer() as deleted:
-                self._accounts.pop(deleted.name, None)
+                self._models.pop(deleted.name, None)
                 self._restored.discard(deleted.name)
             case RestorePart() as part:
                 self._restored.update(read_consumer(Reader(each)).name for each in part.consumers)
@@ -202,7 +204,7 @@ class Ledger:
                 self._removes = True
 
 
-def _is_followed(config: ConsumerConfig) -> bool:
+def _can_model(config: ConsumerConfig) -> bool:
     """Return whether the independent consumer model can predict the state of a consumer with this configuration.
 
     The consumer model does not cover ack policy ``all`` combined with ``max_deliver``. Under ack policy ``all``, an ack
@@ -217,22 +219,22 @@ def _acked_by(entry: ConsumerEntry) -> Sequence[Seq]:
     return [entry.seq] if isinstance(entry, Acknowledge | Terminate) else []
 
 
-def _compared(consumer: Consumer, there: dict[Seq, _Delivery]) -> Iterator[Difference]:
+def _compare_consumer(consumer: Consumer, stored: dict[Seq, _Delivery]) -> Iterator[Difference]:
     """Yield the differences between a consumer and its model.
 
     Messages that reached ``max_deliver`` count as unacked.
     """
     pending = dict(consumer.pending.items())
-    mine, theirs = sorted({*pending, *consumer.exhausted}), sorted(there)
-    if mine != theirs:
-        yield f"set of unacknowledged messages of {consumer.name}", tuple(mine), tuple(theirs)
+    actual, expected = sorted({*pending, *consumer.exhausted}), sorted(stored)
+    if actual != expected:
+        yield f"set of unacknowledged messages of {consumer.name}", tuple(actual), tuple(expected)
         return
     due = set(consumer.pending.due())
-    for seq, known in there.items():
+    for seq, known in stored.items():
         count = consumer.deliveries.get(seq, 1)
         if count != known.count:
             yield f"delivery count of message {seq} of {consumer.name}", count, known.count
-        if known.is_put_off and known.until is not None and seq in due and consumer.timestamp < known.until:
+        if known.is_delayed and known.until is not None and seq in due and consumer.timestamp < known.until:
             yield f"time at which message {seq} of {consumer.name} is due", consumer.timestamp, known.until
         if known.until is not None and seq in pending and seq not in due and pending[seq].deadline != known.until:
             yield f"ack wait of message {seq} of {consumer.name}", pending[seq].deadline, known.until

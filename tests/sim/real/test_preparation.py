@@ -17,7 +17,7 @@ from sim.bad_input import BadInputError
 from sim.checkers.scope import not_checked
 from sim.histories.history import History
 from sim.histories.records import Began, Completed, Ended, Mark, Marked, Outcome, Reading
-from sim.plans.actions import AddStream, Crash, Play, usual
+from sim.plans.actions import AddStream, Crash, Play, default_workload
 from sim.plans.plan import Plan, check, load_plan
 from sim.real.configuration import read_tuning, render
 from sim.real.monitoring import Peer, Placement, StreamDetail
@@ -48,7 +48,7 @@ def test_fault_unsupported_on_real_servers_is_listed_with_a_substitute() -> None
     """A clock fault is dropped, and a power failure becomes a kill of each target."""
     faults = f.Kill(1, 1), f.ClockDrift(2, 1), f.PowerFailure(3, 5, ("n1", "n2"))
 
-    plan, omitted = playable(Plan(10, 20, faults, usual()), can_upgrade=False)
+    plan, omitted = playable(Plan(10, 20, faults, default_workload()), can_upgrade=False)
 
     assert plan.faults == (f.Kill(1, 1), f.Kill(3, 5, "n1"), f.Kill(3, 5, "n2"))
     assert [(each.step, each.instead) for each in omitted] == [
@@ -59,7 +59,7 @@ def test_fault_unsupported_on_real_servers_is_listed_with_a_substitute() -> None
 
 def test_an_upgrade_needs_a_second_command() -> None:
     """Without a second command, an upgrade is listed and played as a rolling restart."""
-    plan = Plan(10, 20, (f.Upgrade(1, 6, ("n1", "n2"), Release.SAFE, 2),), usual())
+    plan = Plan(10, 20, (f.Upgrade(1, 6, ("n1", "n2"), Release.SAFE, 2),), default_workload())
 
     assert playable(plan, can_upgrade=True)[0].faults == plan.faults
     assert playable(plan, can_upgrade=False)[0].faults == (f.RollingRestart(1, 6, ("n1", "n2"), 2),)
@@ -67,16 +67,16 @@ def test_an_upgrade_needs_a_second_command() -> None:
 
 def test_the_steps_of_a_dropped_client_are_dropped_too() -> None:
     """The played plan does not refer to a client that runs conformance scripts."""
-    clients = (*usual(), Play(0, "s", ("streams/*",)), Crash(5, "s", 1))
+    clients = (*default_workload(), Play(0, "s", ("streams/*",)), Crash(5, "s", 1))
 
     plan, omitted = playable(Plan(10, 20, (f.SlowClient(1, 1, "s"),), clients), can_upgrade=False)
 
-    assert (plan.clients, plan.faults, len(omitted)) == (usual(), (), 2)
+    assert (plan.clients, plan.faults, len(omitted)) == (default_workload(), (), 2)
 
 
 def test_real_servers_get_their_full_election_timeouts() -> None:
     """A plan for shortened timeouts gets the normal deadlines, and a recovery phase that is long enough for them."""
-    plan, _ = playable(Plan(1_000, 5_000, (), usual(), Setup(quicker=10)), can_upgrade=False)
+    plan, _ = playable(Plan(1_000, 5_000, (), default_workload(), Setup(quicker=10)), can_upgrade=False)
 
     assert (plan.setup, plan.end_ms) == (Setup(), 36_000)
 

@@ -14,7 +14,7 @@ from sim import faults as f
 from sim.checkers.verdict import Kind
 from sim.histories.history import load
 from sim.histories.records import Completed, Invoked, Mark, Marked, Observed, Placed
-from sim.plans.actions import AddStream, Publish, usual
+from sim.plans.actions import AddStream, Publish, default_workload
 from sim.plans.plan import Plan
 from sim.real.runner import run_real
 from sim.scenarios.registry import SCENARIOS
@@ -93,7 +93,7 @@ def test_a_partition_through_the_proxy_moves_the_leader(
 ) -> None:
     """Another server leads while the leader is partitioned, and every replica is read at the end."""
     start = REFJS if server == "refjs" else f"{request.getfixturevalue('nats_server_binary')} -c {{config}}"
-    plan = Plan(30_000, 60_000, (f.Partition(10_000, 20_000),), usual())
+    plan = Plan(30_000, 60_000, (f.Partition(10_000, 20_000),), default_workload())
 
     run = run_real(SCENARIOS["partition_leader"], 1, plan, start=start, keep=tmp_path).run
 
@@ -127,7 +127,7 @@ def test_clients_do_not_connect_to_a_server_that_is_still_starting(tmp_path: Pat
 def test_a_dead_server_is_removed_after_its_peers_have_restarted(nats_server_binary: Path, tmp_path: Path) -> None:
     """The removal succeeds although no running nats-server has seen the dead server's name."""
     faults = f.Replace(5_000, 25_000, "n2", 20_000), f.Kill(7_000, 500, "n1"), f.Kill(7_000, 500, "n3")
-    plan = Plan(35_000, 70_000, faults, usual())
+    plan = Plan(35_000, 70_000, faults, default_workload())
 
     run = run_real(SCENARIOS["replacement"], 1, plan, start=f"{nats_server_binary} -c {{config}}", keep=tmp_path).run
 

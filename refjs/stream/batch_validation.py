@@ -11,9 +11,9 @@ from typing import Final, final
 from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.stream import counter, schedules
-from refjs.stream.conditions import ABSENT, Conditions, read_conditions
 from refjs.stream.entries import Duplicate, Publish, Refused
 from refjs.stream.expiry import INVALID, NO_TTL
+from refjs.stream.publish_headers import ABSENT, Conditions, read_conditions
 from refjs.stream.store import stored_size
 from refjs.stream.stream import HEADERS_MAX, Stream
 from refjs.types.config import Discard
