@@ -66,7 +66,7 @@ def _rolling_restart(at: int, _down: int, servers: tuple[str, ...]) -> tuple[Fau
 
 
 _ELECTION: Final = "No setting shortens an election, which starts after 4 to 9 s without a heartbeat."
-_OUTAGE: Final = "No setting helps while all servers are down. An election follows the outage."
+_OUTAGE: Final = "No setting shortens the stall while all servers are down. An election follows the outage."
 _HANDOVER: Final = "A server in lame duck mode transfers its leadership, so clients only have to reconnect and retry."
 FAILURES: Final = {
     failure.name: failure

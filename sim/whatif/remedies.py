@@ -21,6 +21,10 @@ _REDELIVERY: Final = (
     "A message is redelivered after `ack_wait` if its acknowledgement was lost. `max_ack_pending` limits the number of "
     "such messages. Only `max_deliver: 1` prevents redelivery, and it can leave a message unprocessed."
 )
+_UNSYNCED: Final = (
+    "A power failure can destroy the messages that were acknowledged since the last fsync. `sync_interval` sets the "
+    "time between fsyncs."
+)
 _MAJORITY: Final = "A stream accepts no messages while half or more of its replicas are unavailable."
 _EXPIRED: Final = "A retry is stored again if it arrives more than `duplicate_window` after the first copy."
 
@@ -71,8 +75,11 @@ def _timers(settings: Settings, load: Load, now: Prediction) -> Iterator[tuple[s
 
 
 def rules(failure: Failure, settings: Settings, predictions: tuple[Prediction, ...]) -> list[str]:
-    """Return the rules behind the stalls and duplicates of a failure."""
+    """Return the rules behind the stalls and duplicates of a failure, and behind a loss of unsynced writes."""
     found: list[str] = []
+    has_unsynced_writes = settings.storage == "file" and settings.sync_interval != 0
+    if failure.cuts_power and has_unsynced_writes and any(each.lost.worst != 0 for each in predictions):
+        found.append(_UNSYNCED)
     stalls = any(size(each.stall_seconds.worst) > _NOTICEABLE_SECONDS for each in predictions)
     if stalls:
         found.append(failure.stall_rule if settings.num_replicas >= failure.replicas_needed else _MAJORITY)

@@ -57,7 +57,8 @@ def print_report(console: Console, report: Report) -> None:
     _heading(console, f"Stream {report.stream}")
     console.print(_table(report))
     if report.not_applicable:
-        _paragraph(console, f"Not possible with so few servers or replicas: {listed(report.not_applicable)}.")
+        skipped = f"Not possible with so few servers or replicas: {listed(report.not_applicable)}."
+        _paragraph(console, f"{skipped} If your cluster is larger, pass `--servers` or the stream's configuration.")
     for warning in report.warnings:
         _paragraph(console, f"Warning: {warning}", style="yellow")
     _heading(console, "Failures, and what would change their impact")

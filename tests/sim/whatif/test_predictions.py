@@ -69,6 +69,7 @@ def test_the_command_reports_a_loss_and_simulates_its_remedy(
     assert [(each["change"], each["nats_server"]["lost"]["worst"]) for each in answer["changes"]] == [
         ("sync_interval: always", 0)
     ]
+    assert "since the last fsync" in answer["rules"][0]
     assert not answer["compared"]
     plan = tmp_path / "out" / "ORDERS-power_all.yaml"
     assert "hunter2" not in printed + plan.read_text()
