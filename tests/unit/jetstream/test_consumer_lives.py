@@ -113,6 +113,7 @@ def test_ack_resets_the_inactivity_timer() -> None:
 def test_only_valid_pull_request_delays_deletion_for_inactivity(
     config: dict[str, object], request_body: dict[str, object], *, survives: bool
 ) -> None:
+    """A request that is rejected as invalid is not activity, but a valid request that finds no message is."""
     server = VirtualServer()
     user = User(server)
     user.create("memory", inactive_threshold=3 * SECOND, **config)
