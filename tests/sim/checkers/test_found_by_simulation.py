@@ -13,7 +13,7 @@ from refjs.types.units import SECOND, ServerId
 from sim.checkers.evidence import collect
 from sim.checkers.verdict import Kind
 from sim.cluster.raft_observer import RaftObserver, Seen
-from sim.commands.plan_commands import follow
+from sim.commands.plan_commands import run_plan
 from sim.faults import (
     Bridge,
     ClockDrift,
@@ -323,4 +323,4 @@ FOUND = sorted(Path(__file__).with_name("found").glob("*.yaml"))
 @pytest.mark.parametrize("path", FOUND, ids=lambda path: path.stem)
 def test_plans_that_once_failed_in_exploration_now_pass(path: Path) -> None:
     """Each plan is a shrunk failure. Its first line says what was wrong with the core or with a checker."""
-    assert follow(load_plan(path)).result.kind in {Kind.OK, Kind.ALLOWED_LOSS}
+    assert run_plan(load_plan(path)).result.kind in {Kind.OK, Kind.ALLOWED_LOSS}
