@@ -2,16 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Final, assert_never, final
+from typing import Final, TypeAlias, assert_never, final
 
 from refjs.account.account import Account
 from refjs.account.subscription import Subscription
+from refjs.api_json import answers
 from refjs.consumer.consumer import Applied, Consumer
 from refjs.engine.engine import Engine
 from refjs.engine.observer import apply_observed
 from refjs.engine.request_info import FAST_BATCH, original_reply
+from refjs.engine.router import Router
 from refjs.engine.timers import Timer
 from refjs.errors.table import ApiError
 from refjs.jetstream.account_quota import AccountQuota
@@ -28,8 +30,6 @@ from refjs.jetstream.streams.group_restore import GroupRestore, begin_restore
 from refjs.jetstream.streams.incremental import SweptStream, delete_consumer, expiry_step, prepare_update
 from refjs.jetstream.streams.leader_advisories import LeaderAdvisories
 from refjs.jetstream.streams.pending_answers import PendingAnswers
-from refjs.jetstream.streams.pub_acks import PubAcks
-from refjs.jetstream.streams.publish_buffer import PublishBuffer
 from refjs.jetstream.streams.scheduler import Scheduler
 from refjs.jetstream.streams.sources import Sources
 from refjs.jetstream.streams.subject_mapping import map_subjects
@@ -52,18 +52,21 @@ from refjs.replica.outcomes import BatchStored, ConsumerMade, GroupOutcome, Publ
 from refjs.storage.body_store import LostBodyError
 from refjs.storage.disk import DiskError
 from refjs.storage.log import Log
-from refjs.stream import copying, paging
+from refjs.stream import copying, counter, paging
 from refjs.stream.copied import Copied, PassOver
 from refjs.stream.entries import (
     Configure,
     DeleteMessage,
+    Duplicate,
     Expire,
     Fire,
     MessageLost,
     Publish,
     Purge,
     PurgeRange,
+    Refused,
     Removed,
+    Skipped,
     Stored,
     TrimPerSubject,
     TrimRange,
@@ -72,6 +75,7 @@ from refjs.stream.publish_headers import only_id
 from refjs.stream.store import stored_size
 from refjs.types.capability import Capability
 from refjs.types.config import Retention, StorageKind, StreamConfig
+from refjs.types.json_text import quote
 from refjs.types.log_line import Level
 from refjs.types.message import LostMessage, Message
 from refjs.types.plain import decode_stream_config
@@ -83,6 +87,7 @@ _EXPIRY_PACE: Final = 250 * MILLISECOND
 """The minimum interval between checks for expired messages (STR-LIM-010)."""
 _PLAIN_MAX: Final = 31 << 20
 """Messages with a body above this size need an exact check against the file storage size limit."""
+_Propose: TypeAlias = "Callable[[Publish | Publishes, list[Subject]], bool]"
 
 
 @final
@@ -678,3 +683,117 @@ class StreamHost(SweptStream):
                 if ended is not None and not purged:
                     self.advisories.deleted(name, ended.seq, ended.consumer_seq, ended.deliveries)
         self.replica.terminated.clear()
+
+
+@final
+class PublishBuffer:
+    """The messages that a stream received in the current event loop turn and has not proposed to its log yet."""
+
+    def __init__(self, router: Router, propose: _Propose, row_ends: Callable[[list[Publish]], list[int]]) -> None:
+        """``row_ends`` splits the buffered messages into log entries, and returns the end position of each entry."""
+        self._row_ends = row_ends
+        self._router = router
+        self._propose = propose
+        self._messages: list[Publish] = []
+        self._publishers: list[Subject] = []
+        """The reply subject of each buffered message."""
+
+    def add(self, message: Publish, publisher: Subject) -> None:
+        """Buffer a message so that it is proposed together with the messages that immediately follow it."""
+        if not self._messages:
+            self._router.defer(self._release)
+        self._messages.append(message)
+        self._publishers.append(publisher)
+
+    def forget(self) -> None:
+        """Discard the buffered messages, for example because this server is no longer the leader."""
+        self._messages, self._publishers = [], []
+
+    def _release(self) -> None:
+        messages, publishers = self._messages, self._publishers
+        self.forget()
+        if len(messages) == 1:
+            self._propose(messages[0], publishers)
+        elif messages:
+            begin = 0
+            for end in self._row_ends(messages):
+                row = messages[begin:end]
+                self._propose(row[0] if len(row) == 1 else Publishes(row), publishers[begin:end])
+                begin = end
+
+
+@final
+class PubAcks:
+    """Sends the publish acks for one stream."""
+
+    def __init__(self, engine: Engine, account: Account, name: str) -> None:
+        self._router = engine.router
+        self._account = account
+        self._name = name
+        self._prefix = answers.pub_ack_prefix(name, engine.options.domain)
+        self._awaited: dict[int, list[Subject]] = {}
+
+    def expect(self, index: int, replies: list[Subject]) -> None:
+        """Record the reply subject (possibly empty) of each message in the log entry at ``index``."""
+        self._awaited[index] = replies
+
+    def forget(self) -> None:
+        """Discard all pending publish acks, because another server is now the leader."""
+        self._awaited.clear()
+
+    def take(self, index: int) -> list[Subject] | None:
+        """Remove and return the reply subjects for the log entry at ``index``, or return None if there are none."""
+        publishers = self._awaited.get(index)
+        if publishers is not None:
+            del self._awaited[index]
+        return publishers
+
+    def resolve(self, index: int, outcome: GroupOutcome, *, is_counter: bool) -> None:
+        """Send any pending publish acks for the log entry at ``index`` after this replica has lost leadership."""
+        if not self._awaited:
+            return
+        outcomes = outcome.outcomes if isinstance(outcome, PublishOutcomes) else [outcome]
+        for reply, each in zip(self.take(index) or (), outcomes, strict=False):
+            if reply:
+                self.send(reply, each, is_counter=is_counter)
+
+    def send(self, reply: Subject, outcome: GroupOutcome, *, is_counter: bool) -> None:
+        """Send an ack or an error to one publisher."""
+        if isinstance(outcome, Stored):
+            message = outcome.message
+            total = b',"val":"%b"' % (counter.value_of(message) or b"") if is_counter else b""
+            self.post(reply, b"%b%d%b}" % (self._prefix, message.seq, total))
+        elif isinstance(outcome, Refused):
+            self.refuse(reply, outcome.error)
+        elif isinstance(outcome, Duplicate):
+            self.post(reply, b'%b%d,"duplicate": true}' % (self._prefix, outcome.seq))
+        elif isinstance(outcome, Skipped):
+            self.post(reply, b"%b%d}" % (self._prefix, outcome.seq))
+
+    def refuse(self, reply: Subject, error: ApiError) -> None:
+        """Send a publisher the error that explains why its message was not stored."""
+        self.post(reply, answers.pub_refusal(self._name, error))
+
+    def send_for_batch(self, reply: Subject, batch_id: bytes, outcome: GroupOutcome) -> None:
+        """Reply to the publisher that committed an atomic batch (STR-BAT-003)."""
+        if isinstance(outcome, Refused):
+            self.refuse(reply, outcome.error)
+        elif isinstance(outcome, BatchStored):
+            self.acknowledge_batch(reply, batch_id, outcome.last_seq, outcome.count)
+
+    def acknowledge_batch(
+        self,
+        reply: Subject,
+        batch_id: bytes,
+        last_seq: Seq,
+        count: int,
+        is_duplicate: bool = False,  # noqa: FBT001, FBT002 - a callback with positional arguments
+    ) -> None:
+        """Send the final ack for a whole batch."""
+        marked = b',"duplicate": true' if is_duplicate else b""
+        shown = quote(batch_id.decode(errors="replace")).encode()
+        self.post(reply, b'%b%d%b,"batch":%b,"count":%d}' % (self._prefix, last_seq, marked, shown, count))
+
+    def post(self, reply: Subject, body: bytes) -> None:
+        """Send ``body`` to a publisher."""
+        self._router.post(self._account, reply, b"", 0, body)
