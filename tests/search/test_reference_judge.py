@@ -166,3 +166,12 @@ def test_an_increment_of_a_delete_marker_is_rejected(batch: dict[str, str]) -> N
     builder.publish("%.a", "", headers={"Nats-Incr": "1", **batch})
     comparison = Comparison(builder.trace())
     assert (comparison.decide().failure, comparison.seen["10172"]) == ("", 1)
+
+
+def test_the_first_message_of_a_fast_batch_is_judged() -> None:
+    """A reply subject turns a publish into part of a fast batch, and the reference and the core agree on it."""
+    builder = TraceBuilder()
+    builder.create(allow_batched=True)
+    builder.publish_fast("%.a", "", "b.10.ok.1.0")
+    verdict = JUDGE.decide(builder.trace(), 0)
+    assert (verdict.failure, verdict.judged.steps) == ("", builder.steps)
