@@ -326,7 +326,7 @@ def collect(history: History, bounds: Bounds | None = None, *, without_deleted: 
             _complete(ended, record)
             if isinstance(ended, Request) and _may_have_met_itself(evidence, ended):
                 ended.outcome, ended.completed = Outcome.UNKNOWN, NEVER
-            if without_deleted and isinstance(ended, Request) and ended.outcome is Outcome.OK:
+            if without_deleted and isinstance(ended, Request) and (ended.outcome is Outcome.OK or _found_gone(ended)):
                 _forget(evidence, ended.record)
                 _forget_late_deliveries(evidence, ended)
         # Most records that are neither invocations nor completions take this fast path.
@@ -354,6 +354,12 @@ def _may_have_met_itself(evidence: Evidence, request: Request) -> bool:
     if request.record.action not in DELETIONS or not request.error.endswith("not found"):
         return False
     return any(mark.mark is Mark.LED and mark.at >= request.invoked for mark in evidence.marks)
+
+
+def _found_gone(request: Request) -> bool:
+    """Return whether a repeated delete request found its stream gone, so that an earlier attempt took effect."""
+    is_deletion = request.record.action is Action.DELETE_STREAM
+    return is_deletion and request.outcome is Outcome.UNKNOWN and request.error == "stream not found"
 
 
 def _asked_at(request: Request) -> Nanos:
