@@ -41,7 +41,10 @@ class RaftRules:
     hasty_changes: bool = False
     """Allow a membership change to affect several voters, or to start before the previous change commits."""
     guard_empty_votes: bool = False
-    """Count votes from servers with empty logs only if every server has granted its vote, as nats-server does."""
+    """Count votes from servers with empty logs only if every server has granted its vote, as nats-server does.
+
+    A server with an empty log also confirms its leader's term with the other voters (see ``term_inquiry``).
+    """
 
 
 @final

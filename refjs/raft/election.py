@@ -10,6 +10,7 @@ from refjs.raft.durable_state import NOBODY, HardState
 from refjs.raft.leader import lead
 from refjs.raft.messages import RequestVote, TimeoutNow, VoteReply
 from refjs.raft.state import Role, State
+from refjs.raft.term_inquiry import is_latest_term, must_confirm
 
 
 def may_campaign(state: State) -> bool:
@@ -82,12 +83,23 @@ def on_request_vote(state: State, request: RequestVote) -> None:
         state.reset_election()
     # A rejection carries this server's term, so that a candidate with a stale term can update its own.
     term = request.term if granted else state.term
-    state.send(VoteReply(state.config.me, request.source, term, granted, request.pre, _may_have_forgotten(state)))
+    is_doubtful = _may_have_forgotten(state) or (must_confirm(state) and not (granted and _trusts(state, request)))
+    state.send(VoteReply(state.config.me, request.source, term, granted, request.pre, is_doubtful))
 
 
 def _may_have_forgotten(state: State) -> bool:
     """Return whether this server's log is empty, possibly because the server has lost its data."""
     return state.memory_log.last_index == 0 and not state.is_new_group
+
+
+def _trusts(state: State, request: RequestVote) -> bool:
+    """Return whether the vote of a server that is catching up can count without a unanimous election.
+
+    The catch-up target is sufficient only if it came from the latest leader. The incomplete log may not name all
+    voters yet, so that leader's own word is never enough to elect it again.
+    """
+    term = state.catch_up_target[0]
+    return term > 0 and request.source != state.catch_up_leader and is_latest_term(state, term, request.source)
 
 
 def _hears_its_leader(state: State) -> bool:
@@ -121,8 +133,11 @@ def _has_vote(state: State) -> bool:
     A server that has lost data may vote only after a leader has sent it a commit index to catch up to. The leader's
     commit index covers all committed entries that the server may have lost. The ``follower`` module explains the rules
     for servers that have lost data.
+
+    An initial member that restarted with an empty disk may always take part in a unanimous election. Otherwise, a group
+    of two could never replace a leader that stepped down before it had sent its commit index.
     """
-    return not state.fenced or state.catch_up_target > (0, 0)
+    return not state.fenced or state.catch_up_target > (0, 0) or (must_confirm(state) and len(state.config.peers) > 0)
 
 
 def _at_least_as_good(state: State, request: RequestVote) -> bool:

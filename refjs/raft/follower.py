@@ -16,6 +16,9 @@ candidates whose logs reach the target. If a partly restored server could vote f
 candidate that lacks committed entries. If a server could not vote at all while catching up, the group might be unable
 to replace a failed leader.
 
+The leader itself may be out of date. The server therefore acknowledges no uncommitted entry until the other voters have
+confirmed the leader's term (see ``term_inquiry``).
+
 A founding member of a new group has lost no entries, so it keeps its vote even if the leader's first message arrives
 late.
 """
@@ -31,9 +34,11 @@ from refjs.raft.messages import (
     Message,
     Snapshot,
     SnapshotHeld,
+    VoteReply,
 )
 from refjs.raft.snapshot_transfer import SnapshotParts
 from refjs.raft.state import Role, State
+from refjs.raft.term_inquiry import ask_for_terms, is_latest_term, must_confirm, note_term
 from refjs.types.units import ServerId
 
 
@@ -42,7 +47,7 @@ def on_append(state: State, message: AppendEntries) -> None:
     if not _follow(state, message, message.prev_index):
         return
     memory_log = state.memory_log
-    if memory_log.last_index == 0 and message.commit > (0 if message.prev_index else len(message.entries)):
+    if memory_log.last_index == 0 and _may_have_history(state, message):
         _begin_catch_up(state)
     if memory_log.base_index <= message.prev_index and memory_log.term_at(message.prev_index) != message.prev_term:
         hint = memory_log.agree_at(message.prev_index, message.prev_term)
@@ -51,9 +56,20 @@ def on_append(state: State, message: AppendEntries) -> None:
     _take_entries(state, message)
     match = message.prev_index + len(message.entries)
     _commit(state, min(message.commit, match))
-    if state.hard_state.fence == UNTIL_CAUGHT_UP and match:
-        _catch_up(state, message)
+    if state.hard_state.fence == UNTIL_CAUGHT_UP:
+        match = _catch_up(state, message, match)
     _accept(state, message.source, match)
+
+
+def _may_have_history(state: State, message: AppendEntries) -> bool:
+    """Return whether the group may have committed entries that a server with an empty log lacks after ``message``."""
+    if message.commit > (0 if message.prev_index else len(message.entries)):
+        return True
+    if message.prev_index or not message.entries or not state.config.rules.guard_empty_votes:
+        return False
+    # A former leader's commit index proves nothing. However, if this server has elected a leader with an empty log,
+    # that election was unanimous, so the group is new.
+    return state.hard_state.vote != message.source or message.entries[0].term != message.term
 
 
 def _follow(state: State, message: Message, index: int) -> bool:
@@ -161,8 +177,8 @@ def _begin_catch_up(state: State) -> None:
         state.set_hard_state(HardState(state.term, state.hard_state.vote, UNTIL_CAUGHT_UP))
 
 
-def _catch_up(state: State, message: AppendEntries) -> None:
-    """Record how far this server must catch up after a disk loss, and restore its vote once it has caught up.
+def _catch_up(state: State, message: AppendEntries, match: int) -> int:
+    """Record how far this server must catch up after a disk loss, and return the index that it may acknowledge.
 
     The catch-up target must cover every entry that this server may have helped to commit before it lost its disk. When
     an AppendEntries message matches the rebuilt log, the leader has already detected the data loss and no longer counts
@@ -170,9 +186,30 @@ def _catch_up(state: State, message: AppendEntries) -> None:
     target, even though the commit index keeps rising. Any log with an entry from the current leader's term also
     contains all entries that earlier leaders committed.
     """
+    if not match:
+        return 0
     if message.term > state.catch_up_target[0]:
-        state.catch_up_target = (message.term, message.commit)
+        state.catch_up_target, state.catch_up_leader = (message.term, message.commit), message.source
+    note_term(state, message.source, message.term, has_lost_data=False)
+    if not is_latest_term(state, message.term):
+        ask_for_terms(state)
+        return min(match, state.commit)
     regain_vote(state)
+    return match
+
+
+def on_term_report(state: State, reply: VoteReply) -> None:
+    """Record the term in a rejected vote, and acknowledge the withheld entries once the leader is confirmed."""
+    if reply.granted or not must_confirm(state):
+        return
+    was_confirmed = is_latest_term(state, state.term)
+    note_term(state, reply.source, reply.term, has_lost_data=reply.empty)
+    if was_confirmed or not is_latest_term(state, state.term):
+        return
+    regain_vote(state)
+    # A log that ends with an entry of the leader's term is a prefix of the leader's log.
+    if state.leader and state.memory_log.last_term == state.term:
+        _accept(state, state.leader, state.memory_log.last_index)
 
 
 def _commit(state: State, index: int) -> None:
@@ -191,6 +228,6 @@ def regain_vote(state: State) -> None:
     stored = state.acknowledged
     healed = state.memory_log.term_at(min(state.commit, stored)) >= state.hard_state.fence
     restored = (0, 0) < state.catch_up_target <= (state.memory_log.term_at(stored), stored)
-    if healed or restored:
-        state.catch_up_target = (0, 0)
+    if healed or (restored and is_latest_term(state, state.catch_up_target[0])):
+        state.catch_up_target, state.reported_terms = (0, 0), {}
         state.set_hard_state(HardState(state.term, state.hard_state.vote, 0))

@@ -92,8 +92,8 @@ class RequestVote:
 class VoteReply:
     """The response to a vote request.
 
-    ``empty`` means that the voter's log is empty, possibly because the voter has lost its data. A granted pre-vote
-    carries the term that the candidate proposed. A real vote or a rejection carries the voter's current term.
+    ``empty`` means that the voter may have lost data, so its vote counts only in a unanimous election. A granted
+    pre-vote carries the term that the candidate proposed. A real vote or a rejection carries the voter's current term.
     """
 
     source: ServerId

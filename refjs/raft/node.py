@@ -18,7 +18,7 @@ from refjs.raft.config import RaftConfig
 from refjs.raft.durable_state import NOBODY, UNTIL_CAUGHT_UP, HardState, Recovered, Store
 from refjs.raft.election import campaign, count_own_vote, may_campaign, on_request_vote, on_timeout_now, on_vote_reply
 from refjs.raft.encoding import encode_members
-from refjs.raft.follower import on_append, on_snapshot, regain_vote
+from refjs.raft.follower import on_append, on_snapshot, on_term_report, regain_vote
 from refjs.raft.leader import (
     advance_commit,
     append,
@@ -606,6 +606,7 @@ def _dispatch_rare(
             on_request_vote(state, message)
         case VoteReply():
             on_vote_reply(state, message)
+            on_term_report(state, message)
         case InstallSnapshot():
             on_snapshot(state, message)
         case SnapshotHeld():

@@ -39,6 +39,7 @@ class State:
 
     __slots__ = (
         "applied",
+        "catch_up_leader",
         "catch_up_target",
         "commit",
         "config",
@@ -63,6 +64,7 @@ class State:
         "progress",
         "quorum_at",
         "renewing",
+        "reported_terms",
         "restoring",
         "rng",
         "role",
@@ -88,10 +90,7 @@ class State:
         self.offered: Snapshot | None = None
         """A full snapshot that the application provided for the next snapshot transfers."""
         self.memory_log = _memory_log(recovered)
-        self.members = Membership(Members(config.peers) if self.snapshot is None else self.snapshot.members)
-        for entry in recovered.entries:
-            if entry.kind is EntryKind.PEERS:
-                self.members.change(entry.index, decode_members(entry.data))
+        self.members = _membership(config, recovered)
         # Volatile state, which is reset by a restart.
         self.role = Role.FOLLOWER
         self.leader = NOBODY
@@ -106,6 +105,9 @@ class State:
 
         The catch-up target is (0, 0) until the server receives a commit index from a leader.
         """
+        self.catch_up_leader = NOBODY  # the leader that sent the catch-up target
+        self.reported_terms: dict[ServerId, tuple[int, bool]] = {}
+        """The term of each server that has answered since a disk loss, and whether that server has also lost data."""
         # Durability tracking.
         self.outbox = Outbox()
         self.durable = self.memory_log.last_index
@@ -288,6 +290,7 @@ class State:
             self.catch_up_target,
         )
         copy.is_new_group = self.is_new_group
+        copy.catch_up_leader, copy.reported_terms = self.catch_up_leader, self.reported_terms.copy()
         copy.restoring, copy.outbox, copy.durable = self.restoring, self.outbox.fork(), self.durable
         copy.gathering = None if self.gathering is None else self.gathering.fork()
         copy.unsynced, copy.hard_state_ticket = self.unsynced.copy(), self.hard_state_ticket
@@ -327,6 +330,7 @@ class State:
             self.lead_began,
             self.transfer_to,
             self.catch_up_target,
+            tuple(sorted(self.reported_terms.items())),
             () if self.gathering is None else self.gathering.fingerprint(),
         )
 
@@ -350,3 +354,11 @@ def _memory_log(recovered: Recovered) -> MemoryLog:
     if snapshot is None:
         return MemoryLog(0, 0, list(recovered.entries))
     return MemoryLog(snapshot.index, snapshot.term, list(recovered.entries))
+
+
+def _membership(config: RaftConfig, recovered: Recovered) -> Membership:
+    members = Membership(Members(config.peers) if recovered.snapshot is None else recovered.snapshot.members)
+    for entry in recovered.entries:
+        if entry.kind is EntryKind.PEERS:
+            members.change(entry.index, decode_members(entry.data))
+    return members

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from typing import Final
 
 import pytest
@@ -11,6 +12,7 @@ from hypothesis import strategies as st
 from refjs.raft.config import RaftRules
 from refjs.types.rng import Rng
 from refjs.types.units import SECOND
+from tests.support.raft_disk_loss import DiskLossRun
 from tests.support.raft_net import Net
 from tests.support.raft_watch import Watch
 
@@ -130,6 +132,23 @@ def test_healed_group_elects_a_leader_and_converges(size: int) -> None:
     net.run(3 * SECOND)
     assert len({raft.commit for raft in net.rafts.values()}) == 1
     assert all(raft.commit == leader.last_index for raft in net.rafts.values())
+
+
+@pytest.mark.req("CLU-REC-001")
+@pytest.mark.parametrize("size", [2, 3, 5])
+def test_disk_losses_during_partitions_lose_no_committed_entry(size: int) -> None:
+    """A minority may lose its disks at any time, and the group still recovers once the faults stop.
+
+    ``REFJS_RAFT_SEEDS=FIRST:LAST`` plays other seeds.
+    """
+    first, last = map(int, os.environ.get("REFJS_RAFT_SEEDS", "0:20").split(":"))
+    wipes = 0
+    for seed in range(first, last):
+        run = DiskLossRun(seed, size)
+        run.play(200)
+        run.heal()
+        wipes += run.wipes
+    assert wipes > last - first
 
 
 def test_the_same_seed_gives_the_same_run() -> None:

@@ -32,6 +32,10 @@ class Watch:
             self._whole_snapshot(name)
         self._log_matching()
 
+    def forget_votes(self, name: ServerId) -> None:
+        """Forget the votes of a server that has lost its disk. It may vote again in the same term."""
+        self.votes = {key: vote for key, vote in self.votes.items() if key[0] != name}
+
     def _one_vote(self, name: ServerId) -> None:
         state = self.net.rafts[name].state
         hard_state = state.hard_state

@@ -1,4 +1,4 @@
-# Open fault: n1 loses its disk and catches up from n3, a former leader that does not know of the newer term yet.
+# P2: n1 lost its disk, and formed a majority with n3, a former leader that did not know of the newer term yet.
 scenario: workloads
 seed: 3671598952
 setup: {servers: 3, latency_ns: 1000000, weather: {jitter_ns: 100000, loss_ppm: 0, duplicate_ppm: 0, fifo: false}, shape: lan, routes_end: false, quicker: 8, snapshot_entries: 50}
