@@ -401,6 +401,9 @@ class RaftObserver:
         log = index, chain.sums[index], due, committed.sums[due]
         lacks = max(quorum - len({seen.server, *seen.group.votes.get((term, seen.server), ())}), 0)
         self._history.add(Elected(self._history.now, seen.server, seen.name, term, *log, lacks))
+        if index < due:  # R4 reports the missing entries. No recovering server can get them from this leader.
+            for other in seen.group.seen.values():
+                other.due = {known: min(upto, index) for known, upto in other.due.items()}
 
     def _commit(self, seen: Seen, raft: Raft, before: int) -> None:
         """Record an advance of the commit index in the history, unless the checkers do not need the record.

@@ -24,9 +24,9 @@
 - name: a restart prefers the initial peers to the snapshot's
   story: A restarted founding member uses the group's initial membership instead of the membership in its snapshot.
   module: refjs.raft.state
-  function: State.__init__
-  sound: if self.snapshot is None else self.snapshot.members
-  faulty: if config.peers or self.snapshot is None else self.snapshot.members
+  function: _membership
+  sound: if recovered.snapshot is None else recovered.snapshot.members
+  faulty: if config.peers or recovered.snapshot is None else recovered.snapshot.members
 # One follower lags, and the other loses its disk and receives only the first batch of entries before the leader fails.
 # The two followers elect a leader that lacks acknowledged messages.
 - name: a wiped server votes after its first batch of entries
