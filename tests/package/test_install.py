@@ -172,10 +172,8 @@ def uv(*words: str, **wanted: str) -> None:
     assert ran.returncode == 0, f"uv {' '.join(words)}\n{ran.stderr}"
 
 
-@pytest.fixture(scope="session")
-def repository(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A Git repository with the files of this clone as they are now, and nothing that was built."""
-    folder = tmp_path_factory.mktemp("repository")
+def copy_repository(folder: Path) -> Path:
+    """Make ``folder`` a Git repository with the files of this clone as they are now, and nothing that was built."""
     listed = subprocess.run(
         ["git", "ls-files", "-z", "--cached", "--others", "--exclude-standard"],
         cwd=ROOT,
@@ -192,19 +190,30 @@ def repository(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return folder
 
 
-@pytest.fixture(scope="session")
-def wheel(repository: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The wheel with the compiled core, built from the source distribution.
+def build_wheel(repository: Path, folder: Path) -> Path:
+    """Build the wheel with the compiled core from the source distribution.
 
     ``make compiled`` tests an optimised build with the default compiler.  This build uses clang if it is installed, and
     skips optimisation to save time.
     """
-    folder = tmp_path_factory.mktemp("dist")
     compiler = "clang" if shutil.which("clang") else "gcc"
     toolchain = {"CC": compiler, "PATH": outside(compiler, "as", "ld")["PATH"], "MYPYC_OPT_LEVEL": "0"}
     uv("build", "--out-dir", str(folder), str(repository), REFJS_CORE="compiled", **toolchain)
     (built,) = folder.glob("*.whl")
     return built
+
+
+@pytest.fixture(scope="session")
+def repository(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A copy of this clone."""
+    return copy_repository(tmp_path_factory.mktemp("repository"))
+
+
+@pytest.fixture(scope="session")
+def wheel(repository: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """The wheel with the compiled core. CI builds it in advance, into the folder ``REFJS_WHEELS``."""
+    prebuilt = list(Path(os.environ["REFJS_WHEELS"]).resolve().glob("*.whl")) if "REFJS_WHEELS" in os.environ else []
+    return prebuilt[0] if prebuilt else build_wheel(repository, tmp_path_factory.mktemp("dist"))
 
 
 @pytest.fixture(scope="session")
