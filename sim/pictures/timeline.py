@@ -163,8 +163,14 @@ def _latency_ms(publish: Publish) -> float:
 
 
 def _draw_messages(axes: Axes, evidence: Evidence) -> None:
-    fresh = {(stream, p.seq): p for stream, ps in evidence.publishes.items() for p in ps if p.outcome is Outcome.OK}
-    acked = sorted(publish.completed for publish in fresh.values())
+    # A duplicate counts once. A lost message and the message that later got its sequence count separately.
+    first_acks: dict[tuple[str, int, str], Nanos] = {}
+    for stream, publishes in evidence.publishes.items():
+        for each in publishes:
+            if each.outcome is Outcome.OK:
+                key = stream, each.seq, each.message_id or each.value
+                first_acks[key] = min(each.completed, first_acks.get(key, each.completed))
+    acked = sorted(first_acks.values())
     _staircase(axes, acked, "acknowledged", OK)
     for consumer in evidence.consumers:
         first: dict[int, Nanos] = {}
@@ -199,6 +205,8 @@ def _title(figure: Figure, history: History, result: CheckResult | None) -> None
     said = summary(result)
     if failed:
         broken = listed(verdict.property_id for verdict in failed)
-        said = f"{broken} {'is' if len(failed) == 1 else 'are'} violated: {failed[0].findings[0]}"
+        said = f"{broken} {'is' if len(failed) == 1 else 'are'} violated"
+        in_full = f"{said}: {failed[0].findings[0]}"
+        said = in_full if len(in_full) <= _TITLE_LENGTH else said  # Half a finding would only puzzle the reader.
     shown = literal(said, _TITLE_LENGTH)
     figure.suptitle(f"{name}: {shown}", fontsize=12, color=INK if not failed else BAD, x=0.01, ha="left")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import numpy as np
 
 from sim.analysis.lanes import Role, Span, lanes
+from sim.checkers.catalogue import check_history
 from sim.checkers.evidence import collect
 from sim.histories.records import Ended, Mark, Marked
 from sim.pictures.timeline import draw
@@ -44,3 +45,18 @@ def test_every_publish_is_plotted_by_outcome() -> None:
     dots = {str(shown.get_label()): np.asarray(shown.get_offsets()).shape[0] for shown in figure.axes[1].collections}
 
     assert (dots["acknowledged (2)"], dots["unanswered (1)"]) == (2, 1)
+
+
+def test_a_reused_sequence_is_counted_again_but_a_duplicate_is_not() -> None:
+    """The curve of acknowledged messages keeps the messages that were lost later."""
+    first, retry = acked(1, 1, 0, 10, message_id="a"), acked(2, 1, 20, 30, message_id="a", duplicate=True)
+    figure = draw(history(led(1, "n1", 1), first, retry, acked(3, 1, 40, 45), quiet(50, 60)))
+
+    assert figure.axes[2].lines[0].get_label() == "acknowledged (2)"
+
+
+def test_a_long_finding_is_left_out_of_the_title() -> None:
+    """The title names the violated properties, and does not end in the middle of a sentence."""
+    reused = history(led(1, "n1", 1), acked(1, 1, 0, 10), acked(2, 1, 20, 30), quiet(50, 60))
+
+    assert draw(reused, check_history(reused)).get_suptitle().endswith(" violated")
