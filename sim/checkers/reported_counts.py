@@ -15,6 +15,7 @@ from sim.checkers.delivery_order import by_consumer
 from sim.checkers.evidence import CREATIONS, DELETIONS, Evidence, delivery_of, info_request, reported_by
 from sim.checkers.expectations import Interest, Removals
 from sim.checkers.leadership import led_by_two
+from sim.checkers.origins import origins
 from sim.checkers.stream_limits import Confirmed
 from sim.checkers.verdict import Finding, Verdict, conclude, seconds, violation
 from sim.histories.records import (
@@ -196,7 +197,8 @@ class _Content:
             {each.seq for each in evidence.of(Acked) if each.consumer.startswith(f"{stream}/")} if forgets else {}
         )
         done: dict[Seq, Nanos] = {}
-        if terms is not None and terms.retention == "workqueue":
+        # A message also waits for the acks of mirrors and sources, whose times are not recorded. W1 checks those.
+        if terms is not None and terms.retention == "workqueue" and all(o.name != stream for o in origins(evidence)):
             done = {
                 each.seq: each.at
                 for each in reversed(evidence.confirmed_acks)
