@@ -64,3 +64,8 @@ def test_mirror_status_is_ignored_after_a_restart() -> None:
     assert corrected(ours, theirs, 0, killed=False) == {
         "a": [{"json": {"state": {"messages": 1}, "mirror": {"active": 0, "filter_subject": "x"}}}]
     }
+
+
+def test_an_unanswered_request_that_refjs_never_sent_is_kept() -> None:
+    """An ack is sent only if a message was delivered, so its lane can exist on one side alone."""
+    assert corrected({}, {"ack1": []}, 0, killed=False) == {"ack1": []}

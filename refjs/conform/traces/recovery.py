@@ -26,7 +26,7 @@ def corrected(ours: Observations, theirs: Observations, tolerance: int, *, kille
     """
     return {
         lane: [_corrected(*pair, tolerance, killed=killed) for pair in zip(ours[lane], heard, strict=True)]
-        if len(ours.get(lane, ())) == len(heard)
+        if lane in ours and len(ours[lane]) == len(heard)
         else heard
         for lane, heard in theirs.items()
     }
