@@ -96,7 +96,7 @@ def _trusts(state: State, request: RequestVote) -> bool:
     """Return whether the vote of a server that is catching up can count without a unanimous election.
 
     The catch-up target is sufficient only if it came from the latest leader. The incomplete log may not name all
-    voters yet, so that leader's own word is never enough to elect it again.
+    voters yet, so a vote for that same leader counts only if the election is unanimous.
     """
     term = state.catch_up_target[0]
     return term > 0 and request.source != state.catch_up_leader and is_latest_term(state, term, request.source)

@@ -67,8 +67,8 @@ def _may_have_history(state: State, message: AppendEntries) -> bool:
         return True
     if message.prev_index or not message.entries or not state.config.rules.guard_empty_votes:
         return False
-    # A former leader's commit index proves nothing. However, if this server has elected a leader with an empty log,
-    # that election was unanimous, so the group is new.
+    # The sender may be a former leader, whose commit index is out of date. The group is certainly new only if this
+    # server voted for the sender and the sender wrote the first entry, because that election was unanimous.
     return state.hard_state.vote != message.source or message.entries[0].term != message.term
 
 
@@ -199,7 +199,7 @@ def _catch_up(state: State, message: AppendEntries, match: int) -> int:
 
 
 def on_term_report(state: State, reply: VoteReply) -> None:
-    """Record the term in a rejected vote, and acknowledge the withheld entries once the leader is confirmed."""
+    """Record the term that a voter reports. Once enough voters confirm the leader, acknowledge the stored entries."""
     if reply.granted or not must_confirm(state):
         return
     was_confirmed = is_latest_term(state, state.term)

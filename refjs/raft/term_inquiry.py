@@ -4,8 +4,8 @@ Such a server has forgotten its term, so a former leader that has not stepped do
 server acknowledged that leader's entries, the two could form a majority that lacks the entries of a later term.
 
 The server therefore asks the other voters for their terms, as a replica does in the recovery protocol of Viewstamped
-Replication. A majority of the *other* voters overlaps every quorum that the server once belonged to. If none of them is
-in a later term than the leader, no later leader has committed an entry with this server's help.
+Replication. A majority of the *other* voters overlaps every quorum that the server once belonged to. If none of those
+voters has a higher term than the leader, this server cannot have acknowledged the entries of a newer leader.
 
 The question is a pre-vote request for term 0. Every server rejects that request, and the rejection carries its term.
 These rules apply only with ``guard_empty_votes``, because plain Raft assumes that disks are never lost.
