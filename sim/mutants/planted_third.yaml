@@ -95,9 +95,9 @@
 # Messages then stay readable after max_age has passed.
 - name: a re-elected leader never expires messages
   story: A server that loses leadership keeps waiting for its uncommitted expiry entry in its next term as leader.
-  module: refjs.jetstream.streams.stream_host
-  function: StreamHost.stop_serving
-  sound: self._expiring = False
+  module: refjs.jetstream.streams.expiry_timer
+  function: ExpiryTimer.stop
+  sound: self.is_proposed = False
   faulty: pass
 # A route loses one delivery from an origin stream to a mirror on another server, and the next delivery arrives. The
 # mirror never stores the lost message.

@@ -14,7 +14,6 @@ from refjs.engine.engine import Engine
 from refjs.engine.observer import apply_observed
 from refjs.engine.request_info import FAST_BATCH, original_reply
 from refjs.engine.router import Router
-from refjs.engine.timers import Timer
 from refjs.errors.table import ApiError
 from refjs.jetstream.account_quota import AccountQuota
 from refjs.jetstream.consumers.acks import Answer
@@ -23,11 +22,13 @@ from refjs.jetstream.consumers.consumer_host import ConsumerHost, PendingChanges
 from refjs.jetstream.streams import atomic_batches
 from refjs.jetstream.streams.admission import as_stored, quota_error, size_error
 from refjs.jetstream.streams.atomic_batches import AtomicBatches
+from refjs.jetstream.streams.background_work import BackgroundWork
 from refjs.jetstream.streams.batch_entries import make_batch_entry, propose_fast
 from refjs.jetstream.streams.direct_get import DirectGet, read_directly
+from refjs.jetstream.streams.expiry_timer import ExpiryTimer
 from refjs.jetstream.streams.fast_batches import FastBatches
 from refjs.jetstream.streams.group_restore import GroupRestore, begin_restore
-from refjs.jetstream.streams.incremental import SweptStream, delete_consumer, expiry_step, prepare_update
+from refjs.jetstream.streams.incremental import SweptStream, delete_consumer, prepare_update
 from refjs.jetstream.streams.leader_advisories import LeaderAdvisories
 from refjs.jetstream.streams.pending_answers import PendingAnswers
 from refjs.jetstream.streams.scheduler import Scheduler
@@ -50,9 +51,8 @@ from refjs.replica.locations import row_ends
 from refjs.replica.metadata_entries import AssignStream
 from refjs.replica.outcomes import BatchStored, ConsumerMade, GroupOutcome, PublishOutcomes, replaces_others
 from refjs.storage.body_store import LostBodyError
-from refjs.storage.disk import DiskError
 from refjs.storage.log import Log
-from refjs.stream import copying, counter, paging
+from refjs.stream import copying, counter
 from refjs.stream.copied import Copied, PassOver
 from refjs.stream.entries import (
     Configure,
@@ -80,11 +80,9 @@ from refjs.types.log_line import Level
 from refjs.types.message import LostMessage, Message
 from refjs.types.plain import decode_stream_config
 from refjs.types.records import GroupInfo, StreamInfo
-from refjs.types.units import MILLISECOND, Nanos, Seq, Subject
+from refjs.types.units import Nanos, Seq, Subject
 from refjs.wire import headers
 
-_EXPIRY_PACE: Final = 250 * MILLISECOND
-"""The minimum interval between checks for expired messages (STR-LIM-010)."""
 _PLAIN_MAX: Final = 31 << 20
 """Messages with a body above this size need an exact check against the file storage size limit."""
 _Propose: TypeAlias = "Callable[[Publish | Publishes, list[Subject]], bool]"
@@ -108,16 +106,8 @@ class StreamHost(SweptStream):
         self.restoring: GroupRestore | None = None
         """The restore that this replica is running as leader, or None if no restore is in progress."""
         self._scheduler = Scheduler(engine, self.propose, self.timestamp, self.stored_as, self.lose)
-        self._expired_at: Nanos = 0
-        self._expiring = False  # Whether an ``Expire`` entry has been proposed but not yet committed.
-        self._timer = Timer(self._on_timeout)
-        self._must_spill = Timer(self._spill_to_disk)
-        self._counting = Timer(self._count_on)
-        self._is_count_stuck = False
-        """Whether a follower's background count of ``num_pending`` stopped because the message index was unreadable.
-
-        ``follow_log`` retries the interrupted count, because the Raft group can handle disk damage only in that method.
-        """
+        self._expiry = ExpiryTimer(self)
+        self._background = BackgroundWork(self)
         self._subscriptions: list[Subscription] = []
         self._listening_to = config
         self._mapping = map_subjects(engine, account, config)
@@ -153,8 +143,8 @@ class StreamHost(SweptStream):
             # The server that created the snapshot has already replied to the pending create and update requests.
             if self.replica.revision >= self.assignment.revision:
                 self._pending_answers.flush(leading=False)
-        if self._is_count_stuck:
-            self._is_count_stuck = False
+        if self._background.is_count_stuck:
+            self._background.is_count_stuck = False
             self.replica.finish_counts()
         self.drain()
         if self.log.leads() and not self.leading:
@@ -173,8 +163,7 @@ class StreamHost(SweptStream):
 
     def discard(self) -> None:
         """Delete all local data of a stream that was removed or could not be restored."""
-        self.engine.timers.drop(self._must_spill)
-        self.engine.timers.drop(self._counting)
+        self._background.cancel()
         self.engine.logs.drop_group(self.assignment)
         self.replica.stream.free_memory()
         self.engine.free(self.replica.stream.store.discarded)
@@ -188,7 +177,7 @@ class StreamHost(SweptStream):
         for consumer in self.replica.consumers.values():
             self._serve(consumer)
         self._scheduler.start_serving(self.replica.stream)
-        self._set_timer()
+        self._expiry.start()
         self._keep_up()
         self._sources.follow(self.replica.stream.config)
         self.leader_advisories().won()
@@ -211,7 +200,6 @@ class StreamHost(SweptStream):
         if self.restoring is not None:
             self.restoring.stop()
             self.restoring = None
-        self._expiring = False
         for subscription in self._subscriptions:
             self.account.unsubscribe(subscription)
         self._subscriptions = []
@@ -225,8 +213,8 @@ class StreamHost(SweptStream):
         self.fast_batches.close()
         self._sources.stop()
         self._scheduler.stop_serving()
-        self.engine.timers.set(self._counting, None)  # ``drain`` restarts the background count of ``num_pending``.
-        self.engine.timers.set(self._timer, None)
+        self.engine.timers.set(self._background.counting, None)  # ``drain`` restarts the count of ``num_pending``.
+        self._expiry.stop()
 
     def delete(self) -> None:
         """Stop serving a deleted stream and remove its data (STR-DEL-001)."""
@@ -344,14 +332,17 @@ class StreamHost(SweptStream):
         if refused is None and is_due and not config.sealed:
             refused = self._too_much([message])
         if refused is not None:
-            if reply and not config.no_ack:
-                self._acks.refuse(reply, refused)
+            self._refuse(reply, refused)
         elif control.endswith(FAST_BATCH) and self.engine.profile.fast_batches:
             self.fast_batches.receive(config, message, reply, control)
         elif needs_care and headers.get(published.headers(), atomic_batches.ID) and self.engine.profile.atomic_batches:
             self._batches.receive(config, message, b"" if config.no_ack else reply)
         else:
             self._propose_messages(message, [reply])
+
+    def _refuse(self, reply: Subject, error: ApiError) -> None:
+        if reply and not self.replica.stream.config.no_ack:
+            self._acks.refuse(reply, error)
 
     def _too_much(self, messages: list[Publish]) -> ApiError | None:
         """Return an error if storing the messages would exceed the account's or the server's storage limit."""
@@ -395,33 +386,6 @@ class StreamHost(SweptStream):
         if self.leading and self.restoring is None:
             self._scheduler.stop_serving()
             self._scheduler.start_serving(self.replica.stream)
-
-    def _on_timeout(self, now: Nanos) -> None:
-        """Propose an ``Expire`` entry to remove expired messages."""
-        self._expiring = True
-        until = expiry_step(self, now)
-        # If expired messages remain, remove them in the next event loop turn.
-        self._expired_at = now if until == now else now + 1 - _EXPIRY_PACE
-        # Delete markers get the timestamp of the ``Expire`` entry.
-        leaves_markers = self.replica.stream.config.subject_delete_marker_ttl > 0
-        self.propose(Expire(self.timestamp() if leaves_markers else until))
-        self._set_timer()
-
-    def _set_timer(self) -> None:
-        """Set the timer for the next message expiry.
-
-        The expiry timer is never postponed, even if the message that was due to expire first has been removed.
-        """
-        deadline = None
-        if self.leading and not self._expiring and self.restoring is None:
-            deadline, pending = self.replica.stream.next_deadline(), self._timer.deadline
-            if deadline is not None:
-                deadline = max(deadline, self._expired_at + _EXPIRY_PACE)
-            elif pending is None:
-                self._expired_at = 0  # No expiry is pending, so the minimum interval does not delay the next expiry.
-            if pending is not None and (deadline is None or pending < deadline):
-                return
-        self.engine.timers.set(self._timer, deadline)
 
     # -- queries ------------------------------------------------------------------------------------------------
 
@@ -478,10 +442,10 @@ class StreamHost(SweptStream):
             committed = self.log.take_committed()
         while self.replica.erased:
             self.log.erase(self.replica.erased.pop())
-        if self.replica.stream.store.must_spill and self._must_spill.deadline is None:
-            self.engine.timers.set(self._must_spill, self.engine.now + 1)
-        if self.replica.late_counts.tallies and self._counting.deadline is None:
-            self.engine.timers.set(self._counting, self.engine.now + 1)
+        if self.replica.stream.store.must_spill and self._background.spilling.deadline is None:
+            self.engine.timers.set(self._background.spilling, self.engine.now + 1)
+        if self.replica.late_counts.tallies and self._background.counting.deadline is None:
+            self.engine.timers.set(self._background.counting, self.engine.now + 1)
 
     def check_invariants(self) -> None:
         """Assert the replica's invariants, and assert that a follower has no leftover leader state.
@@ -489,36 +453,16 @@ class StreamHost(SweptStream):
         State left over from an earlier term as leader would block the replica the next time it becomes the leader.
         """
         self.replica.check_invariants()
-        assert self.leading or not (self._expiring or self._answers or self.pending_changes.busy() or self.consumers)
+        assert self.leading or not (
+            self._expiry.is_proposed or self._answers or self.pending_changes.busy() or self.consumers
+        )
 
     def is_counting(self) -> bool:
         """Return whether a follower is still counting a consumer's ``num_pending`` in the background.
 
         Writing a checkpoint during a background count would force the count to finish in one long step.
         """
-        return self._counting.deadline is not None
-
-    def _count_on(self, now: Nanos) -> None:
-        """Run one step of a follower's background count of a consumer's pending messages."""
-        late = self.replica.late_counts
-        try:
-            if late.tallies:
-                late.step(self.replica.stream.store)
-        except LostBodyError:
-            self._is_count_stuck = True
-            return
-        except DiskError as error:
-            self.engine.hooks.lose_disk(error)
-            return
-        if late.tallies:
-            self.engine.timers.set(self._counting, now + 1)
-
-    def _spill_to_disk(self, _now: Nanos) -> None:
-        """Move older messages out of memory, after replies have been sent and the fsync of new messages has started."""
-        try:
-            paging.make_room(self.replica.stream.store)
-        except DiskError as error:
-            self.engine.hooks.lose_disk(error)
+        return self._background.counting.deadline is not None
 
     def _adopted(self, entry: Adopt) -> None:
         """Start serving a stream whose restore has just completed, or send the pending responses to a stream update."""
@@ -567,7 +511,7 @@ class StreamHost(SweptStream):
             case ReleaseForConsumer():
                 pass
             case Expire():
-                self._expiring = False
+                self._expiry.is_proposed = False
                 self._notify_with_markers(entry, outcome)
             case Fire():
                 self._fired(entry.seq, outcome)
@@ -619,8 +563,8 @@ class StreamHost(SweptStream):
         if self.consumers:
             for consumer in self.replica.interested(message.subject):
                 self.engine.wake(self.consumers[consumer.name])
-        if message.header_size or (self._timer.deadline is None and self.replica.stream.config.max_age):
-            self._set_timer()
+        if message.header_size or (self._expiry.timer.deadline is None and self.replica.stream.config.max_age):
+            self._expiry.schedule()
         if self.replica.stream.schedules.fired:
             self._scheduler.stored(message)
         if self._mapping is not None:
@@ -662,8 +606,7 @@ class StreamHost(SweptStream):
         """Update subscriptions, sources and the expiry timer after a message removal or a configuration change."""
         # Every configuration update also checks for expired messages (STR-LIM-010).
         if isinstance(entry, Configure | Adopt):
-            self.engine.timers.set(self._timer, None)
-            self._expired_at = self.engine.now
+            self._expiry.note_check()
         if self.replica.stream.config != self._listening_to:
             self._listen()
             self._sources.follow(self._listening_to)
@@ -671,7 +614,7 @@ class StreamHost(SweptStream):
                 self._batches.close()
             if not self._listening_to.allow_batched:
                 self.fast_batches.close()
-        self._set_timer()
+        self._expiry.schedule()
 
     def _publish_terminated(self, entry: GroupEntry, outcome: GroupOutcome) -> None:
         """Publish an advisory for each pending delivery whose message was removed, except by a purge (CON-PRG-004)."""
