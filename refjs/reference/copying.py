@@ -116,10 +116,12 @@ class Copier:
 
 
 def _refuses_readers(origin: JetStream) -> bool:
-    """Return whether the origin's ``consumer_limits`` rule out the hidden consumer (STR-MIR-015).
+    """Return whether the origin's ``consumer_limits`` rule out the consumer of a copy (STR-MIR-015).
 
-    That consumer has an ``inactive_threshold`` of 10 seconds, and cannot have ``max_ack_pending``.
+    That consumer has an ``inactive_threshold`` of 10 seconds, and cannot have ``max_ack_pending``. A durable one has no
+    threshold, and must have a positive ``max_ack_pending``.
     """
     limits = origin.stream.config.consumer_limits
-    is_excluded = limits.max_ack_pending > 0 or 0 < limits.inactive_threshold < 10 * SECOND
-    return is_excluded and origin.stream.config.retention == "limits"
+    if origin.stream.config.retention != "limits":
+        return limits.max_ack_pending < 0
+    return limits.max_ack_pending > 0 or 0 < limits.inactive_threshold < 10 * SECOND

@@ -35,8 +35,10 @@ def search(judge: Judge, seed: int, seconds: float, folder: Path) -> Outcome:
         pairs.add(features_of(verdict.judged) | verdict.features)
         if verdict.failure and verdict.kind not in failures:
             small, path = shrunk(judge, trace, number), folder / f"{judge.name}-{number}.json"
-            path.write_text(encode(small), encoding="utf-8")
-            summary = decide(judge, small, number).failure.partition("\n")[0]
+            failure = decide(judge, small, number).failure
+            # A real server may not repeat a failure, and shrinking can then remove the steps that caused it.
+            path.write_text(encode(small if failure else trace), encoding="utf-8")
+            summary = (failure or verdict.failure).partition("\n")[0]
             failures[verdict.kind] = f"{path} (--seed {number}): {summary}"
         if time.monotonic() >= end:
             break

@@ -62,6 +62,7 @@ _RELEASE: Final = 1_100_000_000
 """The time within which the core lets an interest stream or a work queue remove a copied message."""
 _RETRY: Final = 75 * SECOND
 """The time within which the core resumes copying after an origin was missing or a destination was full."""
+_VIOLATORS: Final = "change to limits violates consumers: "
 _WITH_COUNTS: Final = ("408 Request Timeout", "409 Message Size", "409 Batch Completed", "423 Nats-Wrong")
 """The statuses that report the unused part of a pull request (CON-PUL-004)."""
 
@@ -275,6 +276,9 @@ class Comparison:
             and actual > expected
         ):
             pass  # How far a server has searched past messages that do not match is not specified (CON-PUL-010).
+        elif isinstance(actual, str) and actual.startswith(_VIOLATORS):  # The names come in any order (STR-CFG-028).
+            if _VIOLATORS + ", ".join(sorted(actual.removeprefix(_VIOLATORS).split(", "))) != expected:
+                raise DifferenceError(kind, subject, actual, expected)
         elif actual != expected and (actual is not None or expected):
             raise DifferenceError(kind, subject, actual, expected)
 

@@ -175,3 +175,25 @@ def test_the_first_message_of_a_fast_batch_is_judged() -> None:
     builder.publish_fast("%.a", "", "b.10.ok.1.0")
     verdict = JUDGE.decide(builder.trace(), 0)
     assert (verdict.failure, verdict.judged.steps) == ("", builder.steps)
+
+
+def test_consumers_that_exceed_new_limits_may_be_named_in_any_order() -> None:
+    """The core names them in the order of their creation, and the reference sorts them."""
+    builder = TraceBuilder()
+    builder.create()
+    for name in "DC":
+        put_consumer(builder, name)
+    builder.ask("STREAM.UPDATE.%S", {"name": "%S", "storage": "file", "consumer_limits": {"max_ack_pending": 2}})
+    assert_agreement(builder)
+
+
+@pytest.mark.req("STR-MIR-015")
+@pytest.mark.parametrize("retention", ["limits", "interest", "workqueue"])
+@pytest.mark.parametrize("limit", [-1, 5])
+def test_reference_and_core_agree_on_the_consumer_limits_that_refuse_a_source(retention: str, limit: int) -> None:
+    """The consumer of a source is durable unless the origin has limits retention."""
+    builder = TraceBuilder()
+    builder.create(retention=retention, consumer_limits={"max_ack_pending": limit})
+    builder.ask("STREAM.CREATE.%C", {"name": "%C", "storage": "memory", "sources": [{"name": "%S"}]})
+    builder.publish("%.a")
+    assert_agreement(builder)
