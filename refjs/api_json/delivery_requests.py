@@ -182,7 +182,7 @@ def _direct_get_contradiction(request: DirectGetRequest) -> str:
         request.seq and last,
         request.seq and by_time,
         by_time and last,
-        last and (following or request.batch or request.multi_last),
+        last and (following or request.batch > 0 or request.multi_last),
         following and request.multi_last,
         request.up_to_seq and request.up_to_time is not None,
     )

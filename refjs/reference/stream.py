@@ -136,14 +136,14 @@ class Stream:
         error = self._check_last_msg_id(message) or self.check_rollup(message)
         if error := error or counters.check_missing(self.config, message):
             return error
+        if error := counters.check_total(self.config, self.find_last(message.subject)):
+            return error
+        if error := self.check_size(self.rewrite(message)):  # The limit counts what the server adds (STR-CTR-005).
+            return error
         if not has_interest:
             return self.store(message, has_interest=False)
 
-        if error := counters.check_total(self.config, self.find_last(message.subject)):
-            return error
         message = self.rewrite(message)
-        if error := self.check_size(message):  # The size limit also counts what the server has added (STR-CTR-005).
-            return error
         if message.has_invalid_ttl():
             return ApiError(10165, "invalid per-message TTL")
         return self.check_discard_new(message) or self.store(message)

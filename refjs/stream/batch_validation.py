@@ -20,6 +20,8 @@ from refjs.types.config import Discard
 from refjs.types.units import Subject
 
 _LAST_MSG_ID: Final = "Nats-Expected-Last-Msg-Id"
+_AFTER_SCHEDULES: Final = (table.STREAM_ROLLUP_FAILED.code, table.STREAM_STORE_FAILED.code)
+"""The errors of the checks that follow those of a message's schedule headers (STR-BAT-015)."""
 
 
 def check_batch(stream: Stream, messages: list[Publish], *, admits_rollups: bool = True) -> ApiError | None:
@@ -48,6 +50,23 @@ def check_replacing_schedule(stream: Stream, messages: list[Publish]) -> ApiErro
             rollup = schedules.rolled_up(message, Conditions([]))
             return check_batch(stream, [*messages[:index], rollup])
         written.add(message.subject)
+    return None
+
+
+def check_cancellations(stream: Stream, messages: list[Publish]) -> ApiError | None:
+    """Return the batch's first error if it cancels a subject on which it has put an ordinary message (STR-SCH-008).
+
+    The leader asks this before it proposes the batch. Replicas cannot, because older logs contain such batches.
+    """
+    is_schedule: dict[Subject, bool] = {}
+    for index, message in enumerate(messages if stream.config.allow_msg_schedules else []):
+        block = message.body[: message.header_size]
+        if not is_schedule.get(schedules.ended_by(block), True):
+            own = check_batch(stream, messages[: index + 1])
+            if own is None or own.code in _AFTER_SCHEDULES:
+                own = table.MESSAGE_SCHEDULES_SCHEDULER_INVALID
+            return check_batch(stream, messages[:index]) or own
+        is_schedule[message.subject] = schedules.has_pattern(block)
     return None
 
 

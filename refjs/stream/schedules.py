@@ -183,12 +183,17 @@ def _is_schedule(store: MessageStore, scheduler: Subject) -> bool:
     Also return True if the subject has no messages or if its last message cannot be read from disk.
     """
     chain = store.subjects.get(scheduler)
-    return chain is None or chain.newest.find_loss() is not None or bool(get(chain.newest.headers(), _PATTERN))
+    return chain is None or chain.newest.find_loss() is not None or has_pattern(chain.newest.headers())
+
+
+def has_pattern(block: bytes) -> bool:
+    """Return whether a message with these headers is a schedule."""
+    return bool(get(block, _PATTERN))
 
 
 def gets_rollup(block: bytes) -> bool:
     """Return whether a message with these headers is a schedule to which the stream adds a rollup header."""
-    return bool(get(block, _PATTERN)) and not has(block, _ROLLS_UP)
+    return has_pattern(block) and not has(block, _ROLLS_UP)
 
 
 def rolled_up(entry: Publish, conditions: Conditions) -> Publish:

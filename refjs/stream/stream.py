@@ -118,6 +118,16 @@ class Stream:
             return Refused(table.STREAM_HEADER_EXCEEDS_MAXIMUM)
         return None
 
+    def check_stored_form(self, entry: Publish) -> ApiError | None:
+        """Return an error if an otherwise valid message has no counter total, or is too large as it would be stored."""
+        conditions = _conditions_of(entry)
+        if conditions is None or self._check_offer(entry, conditions) is not None:
+            return None
+        stored = self._as_stored(entry, conditions)
+        if isinstance(stored, Refused):
+            return stored.error
+        return table.STREAM_MESSAGE_EXCEEDS_MAXIMUM if 0 <= self.config.max_msg_size < len(stored.body) else None
+
     def check_increment(self, entry: Publish, conditions: Conditions | None) -> Refused | None:
         """Validate the message's counter increment, if any.
 

@@ -12,6 +12,7 @@ from refjs.errors import table
 from refjs.errors.table import ApiError
 from refjs.jetstream.account_quota import AccountQuota
 from refjs.jetstream.disk_space import has_disk_space
+from refjs.replica.replica import Replica
 from refjs.stream.entries import Publish
 from refjs.stream.store import stored_size
 from refjs.types.config import StorageKind, StreamConfig
@@ -71,3 +72,11 @@ def size_error(storage: StorageKind, message: Publish) -> ApiError | None:
         return None
     size = stored_size(storage, message.subject, message.header_size, message.body)
     return table.STREAM_STORE_FAILED.filled("message too large") if size > _FILE_RECORD_MAX else None
+
+
+def check_unwanted(replica: Replica, message: Publish) -> ApiError | None:
+    """Return an error if no consumer wants a message that could not have been stored either (STR-SEQ-002).
+
+    The leader asks this before it proposes the message. Replicas cannot, because in older logs it uses up a sequence.
+    """
+    return None if replica.is_wanted(message.subject) else replica.stream.check_stored_form(message)

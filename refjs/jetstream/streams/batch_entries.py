@@ -9,7 +9,13 @@ from refjs.jetstream.consumers.acks import Answer
 from refjs.jetstream.streams.fast_batches import Propose
 from refjs.replica.entries import PublishBatch
 from refjs.replica.outcomes import GroupOutcome
-from refjs.stream.batch_validation import check_counters, check_replacing_schedule, check_terms, choose_fast_outcome
+from refjs.stream.batch_validation import (
+    check_cancellations,
+    check_counters,
+    check_replacing_schedule,
+    check_terms,
+    choose_fast_outcome,
+)
 from refjs.stream.entries import Duplicate, Publish, Refused
 from refjs.stream.stream import Stream
 from refjs.types.units import Nanos
@@ -21,7 +27,8 @@ def make_batch_entry(
     """Return the log entry for an atomic batch that is committed at ``timestamp``, or an error that refuses it."""
     stamped = [Publish(each.subject, each.header_size, each.body, timestamp) for each in messages]
     entry = PublishBatch(stamped, admits_rollups=has_format_7 and stream.config.discard_new_per_subject)
-    return check_replacing_schedule(stream, stamped) or check_counters(stream, stamped) or entry
+    error = check_cancellations(stream, stamped) or check_replacing_schedule(stream, stamped)
+    return error or check_counters(stream, stamped) or entry
 
 
 def propose_fast(

@@ -20,7 +20,7 @@ from refjs.jetstream.consumers.acks import Answer
 from refjs.jetstream.consumers.advisories import Advisories
 from refjs.jetstream.consumers.consumer_host import ConsumerHost, PendingChanges
 from refjs.jetstream.streams import atomic_batches
-from refjs.jetstream.streams.admission import as_stored, quota_error, size_error
+from refjs.jetstream.streams.admission import as_stored, check_unwanted, quota_error, size_error
 from refjs.jetstream.streams.atomic_batches import AtomicBatches
 from refjs.jetstream.streams.background_work import BackgroundWork
 from refjs.jetstream.streams.batch_entries import make_batch_entry, propose_fast
@@ -337,6 +337,8 @@ class StreamHost(SweptStream):
             self.fast_batches.receive(config, message, reply, control)
         elif needs_care and headers.get(published.headers(), atomic_batches.ID) and self.engine.profile.atomic_batches:
             self._batches.receive(config, message, b"" if config.no_ack else reply)
+        elif needs_care and (refused := check_unwanted(self.replica, message)) is not None:
+            self._refuse(reply, refused)
         else:
             self._propose_messages(message, [reply])
 

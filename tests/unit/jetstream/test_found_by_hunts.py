@@ -200,3 +200,43 @@ def test_scheduled_message_keeps_whitespace_in_copied_headers() -> None:
         return body_of(play_here(trace.trace())[info][0])["state"]["bytes"]
 
     assert stored_bytes("  v") == stored_bytes("vvv")
+
+
+@pytest.mark.req("STR-DIR-004")
+@pytest.mark.parametrize(("batch", "status"), [(-1, 204), (1, 408)])
+def test_direct_get_by_last_subject_is_refused_only_with_a_positive_batch(batch: int, status: int) -> None:
+    """A negative batch sends no message, and ends at once."""
+    trace = TraceBuilder()
+    trace.create(allow_direct=True)
+    trace.publish("%.a")
+    lane = trace.ask("DIRECT.GET.%S", {"last_by_subj": "%.a", "batch": batch})
+    assert [f"NATS/1.0 {status}" in str(each) for each in play_here(trace.trace())[lane]] == [True]
+
+
+@pytest.mark.req("STR-SCH-004")
+@pytest.mark.parametrize(("room", "code", "last_seq"), [(0, 10054, 0), (18, None, 1)])
+def test_added_rollup_header_counts_towards_max_msg_size_without_interest(
+    room: int, code: int | None, last_seq: int
+) -> None:
+    """An interest stream would not store the schedule, but a rejected message does not use up a sequence."""
+    block = "NATS/1.0\r\nNats-Schedule: @hourly\r\nNats-Schedule-Target: t\r\n\r\n"
+    trace = TraceBuilder()
+    limit = len(block) + room
+    trace.create(subjects=["%.a", "t"], retention="interest", allow_msg_schedules=True, max_msg_size=limit)
+    lane = trace.publish("%.a", "", headers={"Nats-Schedule": "@hourly", "Nats-Schedule-Target": "t"})
+    info = trace.ask("STREAM.INFO.%S")
+    assert error_code(trace, lane) == code
+    assert body_of(play_here(trace.trace())[info][0])["state"]["last_seq"] == last_seq
+
+
+@pytest.mark.req("STR-SCH-008")
+@pytest.mark.parametrize(("is_schedule", "code"), [(False, 10212), (True, None)])
+def test_batch_can_cancel_its_own_message_only_if_that_is_a_schedule(*, is_schedule: bool, code: int | None) -> None:
+    """The earlier message of the batch counts as the last message on its subject."""
+    trace = TraceBuilder()
+    trace.create(allow_atomic=True, allow_msg_schedules=True)
+    schedule = {"Nats-Schedule": "@at 2099-01-01T00:00:00Z", "Nats-Schedule-Target": "%.t"} if is_schedule else {}
+    trace.publish("%.a", headers={"Nats-Batch-Id": "b", "Nats-Batch-Sequence": "1"} | schedule)
+    commit = {"Nats-Batch-Id": "b", "Nats-Batch-Sequence": "2", "Nats-Batch-Commit": "1"}
+    cancel = {"Nats-Schedule-Next": "purge", "Nats-Scheduler": "%.a"}
+    assert error_code(trace, trace.publish("%.b", headers=commit | cancel)) == code
