@@ -11,9 +11,10 @@ from typing import Final, final
 import msgspec
 
 from refjs.errors import table
-from refjs.types.units import SECOND, Nanos, Seq
+from refjs.types.units import SECOND, Nanos
 from refjs.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS, RETRY_NS, Application
+from sim.clients.info_responses import Placement, Sequences
 from sim.clients.session import Answer, NoAnswer, Session, no_responders
 from sim.histories.records import FloorSeen, Outcome
 from sim.histories.requests import record_of
@@ -27,23 +28,13 @@ _TAKEN: Final = "stream name already in use"
 
 
 @final
-class _Floor(msgspec.Struct, frozen=True):
-    stream_seq: Seq = 0
-
-
-@final
-class _Leader(msgspec.Struct, frozen=True):
-    leader: str = ""
-
-
-@final
 class _ConsumerInfo(msgspec.Struct, frozen=True):
     """The fields of a consumer info response that the administrator reads."""
 
-    ack_floor: _Floor
+    ack_floor: Sequences
     num_ack_pending: int = 0
     num_waiting: int = 0
-    cluster: _Leader = _Leader()
+    cluster: Placement = Placement()
 
 
 _INFO: Final = msgspec.json.Decoder(_ConsumerInfo)

@@ -10,9 +10,10 @@ from msgspec.structs import replace
 
 from refjs.errors import table
 from refjs.types.rng import Rng
-from refjs.types.units import MILLISECOND, SECOND, Nanos, Seq
+from refjs.types.units import MILLISECOND, SECOND, Nanos
 from refjs.wire.client import MsgReceived
 from sim.clients.application import Application
+from sim.clients.info_responses import Counters
 from sim.clients.requester import Object, Requester, RunOverError, UnexpectedResponseError, error_code, read
 from sim.histories.records import VectorPlayed
 from sim.plans.actions import Backup
@@ -27,23 +28,11 @@ _CLEARED_NS: Final[Nanos] = 100 * MILLISECOND
 
 
 @final
-class _State(msgspec.Struct, frozen=True):
-    """The fields of a stream's state that a backup must preserve."""
-
-    messages: int = 0
-    bytes: int = 0
-    first_seq: Seq = 0
-    last_seq: Seq = 0
-    num_deleted: int = 0
-    consumer_count: int = 0
-
-
-@final
 class _Response(msgspec.Struct, frozen=True):
     """The fields of snapshot and restore responses that this client reads."""
 
     config: dict[str, object] = {}
-    state: _State = _State()
+    state: Counters = Counters()
     deliver_subject: str = ""
 
 

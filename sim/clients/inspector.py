@@ -9,32 +9,13 @@ from typing import Final, final
 import msgspec
 
 from refjs.types.time_text import parse_time
-from refjs.types.units import MILLISECOND, Nanos, Seq
+from refjs.types.units import MILLISECOND, Nanos
 from refjs.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS, Application
+from sim.clients.info_responses import Placement, Sequences, StreamState
 from sim.clients.session import Answer, NoAnswer, no_responders
 from sim.histories.records import ConsumerInfoSeen, ConsumerTerms, StreamInfoSeen, StreamTerms
 from sim.plans.actions import Inspect
-
-
-@final
-class _Group(msgspec.Struct, frozen=True):
-    leader: str = ""
-
-
-@final
-class _State(msgspec.Struct, frozen=True):
-    """The counters in a stream info response."""
-
-    messages: int = 0
-    bytes: int = 0
-    first_seq: Seq = 0
-    last_seq: Seq = 0
-    first_ts: str = ""
-    last_ts: str = ""
-    num_subjects: int = 0
-    num_deleted: int = 0
-    consumer_count: int = 0
 
 
 @final
@@ -42,14 +23,8 @@ class _Stream(msgspec.Struct, frozen=True):
     """The fields read from a stream info response. ``config`` is ``None`` if the response is an error."""
 
     config: StreamTerms | None = None
-    state: _State = _State()
-    cluster: _Group = _Group()
-
-
-@final
-class _Sequences(msgspec.Struct, frozen=True):
-    consumer_seq: Seq = 0
-    stream_seq: Seq = 0
+    state: StreamState = StreamState()
+    cluster: Placement = Placement()
 
 
 @final
@@ -57,13 +32,13 @@ class _Consumer(msgspec.Struct, frozen=True):
     """The fields read from a consumer info response. ``config`` is ``None`` if the response is an error."""
 
     config: ConsumerTerms | None = None
-    delivered: _Sequences = _Sequences()
-    ack_floor: _Sequences = _Sequences()
+    delivered: Sequences = Sequences()
+    ack_floor: Sequences = Sequences()
     num_ack_pending: int = 0
     num_redelivered: int = 0
     num_pending: int = 0
     paused: bool = False
-    cluster: _Group = _Group()
+    cluster: Placement = Placement()
 
 
 _STREAM: Final = msgspec.json.Decoder(_Stream)

@@ -16,6 +16,7 @@ from refjs.testing.sockets import Address
 from refjs.types.units import SECOND, Nanos
 from refjs.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS, RETRY_NS, Application
+from sim.clients.info_responses import Placement
 from sim.clients.real_time import DirectDialer, Live
 from sim.clients.replica_reader import ReplicaReader
 from sim.clients.session import Answer
@@ -42,15 +43,10 @@ class Servers:
 
 
 @final
-class _Cluster(msgspec.Struct, frozen=True):
-    leader: str = ""
-
-
-@final
 class _Info(msgspec.Struct, frozen=True):
     """The fields of a stream info response that the recorder reads."""
 
-    cluster: _Cluster = _Cluster()
+    cluster: Placement = Placement()
 
 
 def record(servers: Servers, *, kills: int = 1) -> History:

@@ -17,13 +17,14 @@ from refjs.types.time_text import parse_time
 from refjs.types.units import SECOND, Nanos
 from refjs.wire.client import MsgReceived
 from sim.clients.application import API_TIMEOUT_NS, Application
+from sim.clients.info_responses import Placement, StreamState
 from sim.clients.real_time import DirectDialer, Live
 from sim.clients.replica_reader import ReplicaReader
 from sim.clients.session import Answer
 from sim.histories.history import History
 from sim.histories.records import Listed, Observed, Placed, Position, Record
 from sim.real.fleet import Fleet
-from sim.real.monitoring import Counters, Placement, StreamDetail
+from sim.real.monitoring import StreamDetail
 from sim.world.server import ProcessState
 from sim.world.world import NEVER
 
@@ -37,7 +38,7 @@ class _Info(msgspec.Struct, frozen=True):
     """The fields that are read from a stream info response. ``config`` is None if the response is an error."""
 
     config: dict[str, object] | None = None
-    state: Counters = Counters()
+    state: StreamState = StreamState()
     cluster: Placement = Placement()
 
 
@@ -181,5 +182,5 @@ class FinalState:
         ]
 
 
-def _sequences(state: Counters) -> range:
+def _sequences(state: StreamState) -> range:
     return range(max(1, state.first_seq), state.last_seq + 1)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable
 from functools import partial
 from typing import Final, TypeVar, final
 
@@ -12,6 +12,7 @@ from refjs.cluster.logs import META
 from refjs.testing.sockets import LOOPBACK, Connection
 from refjs.types.peer_id import peer_id
 from refjs.types.units import MILLISECOND, SECOND, Nanos, Seq
+from sim.clients.info_responses import Peer, Placement, Sequences, StreamState
 from sim.clients.real_time import Live
 from sim.histories.history import History
 from sim.histories.records import Mark, Sized
@@ -28,45 +29,6 @@ JSZ: Final = "/jsz?accounts=1&streams=1&consumers=1&config=1"
 
 
 @final
-class Peer(msgspec.Struct, frozen=True):
-    """Another member of a Raft group."""
-
-    name: str = ""
-    peer: str = ""
-
-
-@final
-class Placement(msgspec.Struct, frozen=True):
-    """The ``cluster`` field of a stream's details."""
-
-    raft_group: str = ""
-    leader: str = ""
-    replicas: tuple[Peer, ...] | None = None
-
-    def servers(self, known: Iterable[str]) -> set[str]:
-        """Return the members' names. A peer that is down may be listed only by the ID of a name in ``known``."""
-        names = {peer_id(name): name for name in known}
-        return {self.leader, *(names.get(peer.peer, peer.name) for peer in self.replicas or ())} - {""}
-
-
-@final
-class Counters(msgspec.Struct, frozen=True):
-    """The ``state`` field of a stream's details."""
-
-    first_seq: Seq = 0
-    last_seq: Seq = 0
-    messages: int = 0
-    bytes: int = 0
-    num_deleted: int = 0
-    last_ts: str = ""
-
-
-@final
-class _Sequences(msgspec.Struct, frozen=True):
-    stream_seq: Seq = 0
-
-
-@final
 class _Start(msgspec.Struct, frozen=True):
     opt_start_seq: Seq = 0
 
@@ -77,8 +39,8 @@ class ConsumerDetail(msgspec.Struct, frozen=True):
 
     name: str
     config: _Start = _Start()
-    delivered: _Sequences = _Sequences()
-    ack_floor: _Sequences = _Sequences()
+    delivered: Sequences = Sequences()
+    ack_floor: Sequences = Sequences()
 
 
 @final
@@ -91,7 +53,7 @@ class StreamDetail(msgspec.Struct, frozen=True):
     """One server's copy of a stream."""
 
     name: str
-    state: Counters = Counters()
+    state: StreamState = StreamState()
     cluster: Placement = Placement()
     stream_raft_group: str = ""
     consumer_detail: tuple[ConsumerDetail, ...] = ()

@@ -15,12 +15,13 @@ from refjs.types.rng import Rng
 from sim import faults as f
 from sim.bad_input import BadInputError
 from sim.checkers.scope import not_checked
+from sim.clients.info_responses import Peer, Placement
 from sim.histories.history import History
 from sim.histories.records import Began, Completed, Ended, Mark, Marked, Outcome, Reading
 from sim.plans.actions import AddStream, Crash, Play, default_workload
 from sim.plans.plan import Plan, check, load_plan
 from sim.real.configuration import read_tuning, render
-from sim.real.monitoring import Peer, Placement, StreamDetail
+from sim.real.monitoring import StreamDetail
 from sim.real.playable import playable, readable
 from sim.real.processes import RealHost, Store, Supervisor
 from sim.scenarios.registry import SCENARIOS
