@@ -16,6 +16,7 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 from benchmarks.load import BLOCK
+from refjs.processes.ports import free_port
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 
 ROOT: Final = Path(__file__).resolve().parents[1]
@@ -25,7 +26,6 @@ _RUN_SECONDS: Final = 300
 _KIBIBYTE: Final = 1024
 _MEBIBYTE: Final = 1 << 20
 _START_SECONDS: Final = 15
-_FIRST_PORT: Final = 21_000
 _MILLION: Final = 1_000_000 // BLOCK
 """How many blocks are a million messages, but for a few."""
 
@@ -146,7 +146,7 @@ def _start_up(reached: Callable[[int], bool]) -> Callable[[Setting], float]:
 
     def measure(setting: Setting) -> float:
         server = setting.target.start("")
-        server.port = _free_port()
+        server.port = free_port()
         started = time.perf_counter()
         server.launch()
         try:
@@ -170,17 +170,6 @@ def _idle_memory(setting: Setting) -> float:
     """MiB of resident memory of a server that has only been started."""
     with setting.target.start("") as server:
         return _resident(server.pid) / _MEBIBYTE
-
-
-def _free_port() -> int:
-    """Return a free port below those that the system gives to clients, lest we connect to ourselves."""
-    for port in range(_FIRST_PORT, _FIRST_PORT + 1000):
-        try:
-            with socket.create_server(("127.0.0.1", port)):
-                return port
-        except OSError:
-            continue
-    raise MeasurementError("no free port")
 
 
 def _accepts(port: int) -> bool:

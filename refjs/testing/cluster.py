@@ -6,20 +6,13 @@ store directory.
 
 from __future__ import annotations
 
-import socket
 from collections.abc import Callable
 from contextlib import ExitStack
 from typing import Self, final
 
+from refjs.processes.ports import free_ports as free_ports  # noqa: PLC0414 - public under this name too
 from refjs.testing.peer import RefjsServer, ServerProcess
 from refjs.testing.route_proxy import RouteProxy
-
-
-def free_ports(count: int) -> list[int]:
-    """Return ``count`` TCP ports that are currently free."""
-    with ExitStack() as stack:
-        sockets = [stack.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(count)]
-        return [each.getsockname()[1] for each in sockets]
 
 
 @final

@@ -22,6 +22,7 @@ from pathlib import Path
 from typing import Final, Self, final
 
 import refjs
+from refjs.processes import supervisor
 from refjs.server.commands.drop_in import is_drop_in
 from refjs.testing.durations import Duration, nanoseconds
 from refjs.types.profile import DEFAULT
@@ -105,7 +106,7 @@ class ServerProcess(ABC):
         self.home = Path(self._home.name)
         self.store_dir = self.home / "store" if store_dir is None else store_dir
         self._log_path = self.home / "stderr"
-        self._process: subprocess.Popen[bytes] | None = None
+        self._process: supervisor.Process | None = None
 
     @abstractmethod
     def program(self) -> list[str]:
@@ -161,15 +162,10 @@ class ServerProcess(ABC):
     def launch(self) -> None:
         """Start the server process without waiting for it to be ready."""
         assert self._process is None, "the server is already running"
-        with self._log_path.open("wb") as log:
-            self._process = subprocess.Popen(  # noqa: S603 - the arguments are trusted
-                [*self.program(), *self._flags()],
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                cwd=self.home,
-                env={**self.environment(), "TMPDIR": str(self.home)},  # The default store directory is below TMPDIR.
-            )
+        self._log_path.write_bytes(b"")
+        environment = {**self.environment(), "TMPDIR": str(self.home)}  # The default store directory is below TMPDIR.
+        command = [*self.program(), *self._flags()]
+        self._process = supervisor.launch(command, self._log_path, cwd=self.home, env=environment)
         weakref.finalize(self, _reap, self._process)
 
     def stop(self, number: signal.Signals = signal.SIGTERM) -> int | None:
@@ -237,7 +233,7 @@ class ServerProcess(ABC):
         assert found is not None, "a ready server must have logged its client port"
         self.port = int(found[1])
 
-    def _running(self) -> subprocess.Popen[bytes]:
+    def _running(self) -> supervisor.Process:
         assert self._process is not None, "the server is not running"
         return self._process
 
@@ -252,12 +248,13 @@ class ServerProcess(ABC):
         except subprocess.TimeoutExpired:
             process.kill()
             return process.wait()
+        finally:
+            supervisor.release(process)
 
 
-def _reap(process: subprocess.Popen[bytes]) -> None:
+def _reap(process: supervisor.Process) -> None:
     if process.poll() is None:
-        process.kill()
-        process.wait()
+        supervisor.kill_group(process)
 
 
 @final

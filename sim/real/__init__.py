@@ -5,7 +5,7 @@ in real time, and every route and client connection passes through the simulated
 
 - ``runner`` plays one plan, and ``playable`` first reduces the plan to the steps that real processes allow.
 - ``configuration`` writes each server's configuration file.
-- ``processes`` starts and signals the servers, and ``watchdog`` kills them if this process dies.
+- ``processes`` starts and signals the servers.
 - ``cluster`` is the deployment on which the faults act.
 - ``monitoring`` samples leaders and counters, and ``final_state`` reads every replica at the end.
 """

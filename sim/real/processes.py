@@ -7,13 +7,13 @@ import shlex
 import shutil
 import signal
 import socket
-import subprocess
 import sys
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple, NoReturn, final
 
+from refjs.processes.supervisor import HAS_GROUPS, Process, kill_group, launch, signal_group
 from refjs.testing.sockets import LOOPBACK
 from refjs.types.units import Nanos
 from sim.bad_input import BadInputError
@@ -26,7 +26,7 @@ _LOG_TAIL: Final = 4096
 
 def parse_command(text: str, option: str) -> tuple[str, ...]:
     """Split a command line like a shell, or raise ``BadInputError`` if it cannot start a server."""
-    if not hasattr(os, "killpg") or not hasattr(signal, "SIGSTOP"):
+    if not HAS_GROUPS:
         raise BadInputError(f"{option} needs Unix signals; on Windows, run the command in WSL")
     try:
         words = shlex.split(text)
@@ -53,10 +53,8 @@ class Supervisor:
     """Owns the processes and ports of a run. After ``close``, or the death of this process, no server is left."""
 
     def __init__(self) -> None:
-        self._running: list[subprocess.Popen[bytes]] = []
+        self._running: list[Process] = []
         self._reserved: list[socket.socket] = []
-        program = [sys.executable, "-I", "-S", str(Path(__file__).with_name("watchdog.py"))]
-        self._watchdog = subprocess.Popen(program, stdin=subprocess.PIPE, bufsize=0, start_new_session=True)  # noqa: S603
 
     def reserve(self) -> Ports:
         """Return three free ports.
@@ -74,42 +72,24 @@ class Supervisor:
             each.close()
         return ports
 
-    def start(self, command: Sequence[str], log: Path) -> subprocess.Popen[bytes]:
-        """Start a process in its own process group, so that signals also reach the children of a wrapper script."""
-        with log.open("ab") as output:
-            process = subprocess.Popen(  # noqa: S603 - the user's own command
-                command, stdin=subprocess.DEVNULL, stdout=output, stderr=output, start_new_session=True
-            )
-        self._running.append(process)
-        self._notify(process.pid)
-        return process
+    def start(self, command: Sequence[str], log: Path) -> Process:
+        """Start a server."""
+        self._running.append(launch(command, log))
+        return self._running[-1]
 
-    def send_signal(self, process: subprocess.Popen[bytes], number: signal.Signals) -> None:
-        """Send a signal to a process and its children."""
-        with suppress(ProcessLookupError, PermissionError):  # macOS refuses to signal a group of zombies.
-            os.killpg(process.pid, number)
-
-    def kill(self, process: subprocess.Popen[bytes]) -> None:
-        """Kill a process and its children, and wait for the process to end."""
-        self.send_signal(process, signal.SIGKILL)
-        process.wait()
+    def kill(self, process: Process) -> None:
+        """Kill a server and its children, and wait for it to end."""
+        kill_group(process)
         self._running.remove(process)
-        self._notify(-process.pid)
 
     def close(self) -> None:
         """Kill every process, and release the ports."""
         for process in self._running:  # Kill all at once, so that no server reacts to the end of another.
-            self.send_signal(process, signal.SIGKILL)
+            signal_group(process, signal.SIGKILL)
         for process in list(self._running):
             self.kill(process)
-        self._watchdog.kill()
-        self._watchdog.communicate()
         for each in self._reserved:
             each.close()
-
-    def _notify(self, number: int) -> None:
-        assert self._watchdog.stdin is not None, "the watchdog reads from a pipe"
-        self._watchdog.stdin.write(b"%d\n" % number)
 
 
 @final
@@ -177,7 +157,7 @@ class RealHost:
         self._supervisor = supervisor
         self._config_file = folder / f"{name}.conf"
         self._configuration = configuration
-        self._process: subprocess.Popen[bytes] | None = None
+        self._process: Process | None = None
 
     def start(self) -> None:
         """Start the process if it is down, without waiting for it to listen."""
@@ -227,7 +207,7 @@ class RealHost:
 
     def _signal(self, number: signal.Signals) -> bool:
         if self._process is not None:
-            self._supervisor.send_signal(self._process, number)
+            signal_group(self._process, number)
         return self._process is not None
 
     # -- ``playable`` removes the faults that use the following parts of the ``Host`` interface.

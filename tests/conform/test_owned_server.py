@@ -8,6 +8,7 @@ import socket
 import subprocess
 import sys
 import time
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -19,6 +20,7 @@ from refjs.conform.owned import OwnedServer
 from refjs.conform.owned import server as owned
 from refjs.conform.owned.server_pool import ServerGroup
 from refjs.conform.run import Verdict
+from refjs.processes.supervisor import poll_for
 from tests.conform.helpers import complaints
 
 SERVER: Final = """
@@ -119,7 +121,7 @@ def test_server_that_never_listens_is_stopped_after_a_timeout(monkeypatch: pytes
 
 def test_pause_of_the_test_runner_does_not_count_towards_the_timeout() -> None:
     """Time during which the suite's own process was suspended does not count towards the timeout for a server."""
-    program = "import time; from refjs.conform.owned.server import looks; print(); print(sum(1 for _ in looks(0.5)))"
+    program = "from refjs.processes.supervisor import poll_for; print(); print(sum(1 for _ in poll_for(0.5)))"
     with subprocess.Popen([sys.executable, "-uc", program], stdout=subprocess.PIPE, text=True) as process:
         assert process.stdout is not None
         process.stdout.readline()
@@ -172,3 +174,23 @@ def test_server_gets_another_port_if_its_port_is_taken(command: str) -> None:
         position = server.url
         server.restart()
         assert server.url == position
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
+@pytest.mark.parametrize("server", ["OwnedServer(sys.argv[1])", "RefjsServer()"])
+def test_server_ends_when_the_process_that_started_it_is_killed(server: str, command: str) -> None:
+    """A forked child that lives on does not keep the server alive."""
+    program = (
+        "import os, sys; from refjs.conform.owned import OwnedServer; from refjs.testing.peer import RefjsServer\n"
+        f"server = {server}; server.start()\n"
+        "if os.fork(): print(server._process.pid, flush=True)\n"
+        "sys.stdin.read(); os._exit(0)"
+    )
+    pipe = subprocess.PIPE
+    with subprocess.Popen([sys.executable, "-c", program, command], stdin=pipe, stdout=pipe) as parent:
+        assert parent.stdout is not None
+        status = Path("/proc", parent.stdout.readline().decode().strip(), "cmdline")
+        assert status.read_bytes()
+        parent.kill()
+        with suppress(FileNotFoundError, ProcessLookupError):
+            assert any(not status.read_bytes() for _ in poll_for(10))  # A zombie has no command line.

@@ -21,11 +21,11 @@ from refjs.conform.hunting.check import check
 from refjs.conform.hunting.comparisons import Target
 from refjs.conform.hunting.verdicts import Operated
 from refjs.conform.login import with_credentials
-from refjs.conform.owned.server import free_port
 from refjs.conform.owned.server_pool import NO_SETTING
 from refjs.conform.redaction import Secrets, public_url
 from refjs.conform.run import BLOCKED, NO_LOGIN
 from refjs.conform.traces.builder import TraceBuilder
+from refjs.processes.ports import free_port
 from refjs.testing import identities
 from tests.conform.foreign import Change, Proxy, without_api
 from tests.conform.helpers import complaints

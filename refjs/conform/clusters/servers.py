@@ -22,11 +22,12 @@ from refjs.conform.clusters.virtual import VirtualCluster
 from refjs.conform.link import Arrival, SocketLink, TargetError, parse_url
 from refjs.conform.matching import Json
 from refjs.conform.owned import OwnedServer, setups
-from refjs.conform.owned.server import HOST, free_port
+from refjs.conform.owned.server import HOST
 from refjs.conform.traces.setup import PASSWORD, Account, Setup, password_login, security_of
 from refjs.engine.announcement import Announcement
 from refjs.engine.events import Announced, ConnectionClosed, Received, Stopping
 from refjs.engine.options import BrokerOptions
+from refjs.processes.ports import free_port
 from refjs.types.profile import Profile
 from refjs.types.rng import Rng
 from refjs.types.units import SECOND, ConnId, Nanos, ServerId

@@ -2,20 +2,14 @@
 
 from __future__ import annotations
 
-import os
 import re
-import secrets
 import shlex
 import shutil
 import signal
 import socket
-import subprocess
 import tempfile
-import time
 import weakref
-from collections import deque
-from collections.abc import Iterator, Mapping
-from contextlib import suppress
+from collections.abc import Mapping
 from pathlib import Path
 from types import TracebackType
 from typing import Final, Self, final
@@ -25,6 +19,9 @@ from refjs.conform.link import TargetError, parse_url
 from refjs.conform.matching import Json
 from refjs.conform.owned import configuration
 from refjs.conform.redaction import Secrets, public_command
+from refjs.processes import supervisor
+from refjs.processes.ports import free_port
+from refjs.processes.supervisor import poll_for
 
 HOST: Final = LOOPBACK
 _PORT: Final = ANY_PORT
@@ -32,16 +29,11 @@ _STORE: Final = "{store}"
 _CONFIG: Final = "{config}"
 _ADAPTED: Final = re.compile(r"\{config(?P<suffix>\.\w{1,9})?:(?P<adapter>[^{}]+)\}")
 _EARLIER: Final = re.compile(r"\{earlier:(?P<program>[^{}]+)\}")
-_PORTS: Final = range(15_000, 32_000)
-_recent_ports: Final[deque[int]] = deque(maxlen=2_000)
-"""The ports that ``free_port`` has tried last. A server that is down for a while must get its ports back."""
 _START_SECONDS: Final = 60.0
 _STOP_SECONDS: Final = 20.0
 _CLOSE_SECONDS: Final = 3.0
-_LEFT_SECONDS: Final = 5.0
 _GREETING_SECONDS: Final = 5.0
 _RELOAD_SECONDS: Final = 2.0
-_POLL_SECONDS: Final = 0.01
 _RELOADED: Final = b"eloaded server configuration"
 _NOT_RELOADED: Final = b"ailed to reload"
 _LOG_LINES: Final = 3
@@ -70,7 +62,7 @@ class OwnedServer:
     """
 
     def __init__(self, command: str, url: str | None = None, *, name: str = "oracle") -> None:
-        if not hasattr(os, "killpg") or not hasattr(signal, "SIGKILL"):
+        if not supervisor.HAS_GROUPS:
             raise TargetError("Starting a server needs Unix signals. Start it yourself and pass its URL instead.")
         adapted = _ADAPTED.search(command)
         self._adapter = adapted["adapter"] if adapted else ""
@@ -98,7 +90,7 @@ class OwnedServer:
         self._log = self._home / "log"
         self._settings: Mapping[str, Json] = {}
         self._cluster: Mapping[str, Json] = {}
-        self._process: subprocess.Popen[bytes] | None = None
+        self._process: supervisor.Process | None = None
 
     def __enter__(self) -> Self:
         self.start()
@@ -137,7 +129,7 @@ class OwnedServer:
         process = self._process
         if process is None or (process.poll() is None and _greets(self.target)):
             return None
-        ended = not all(process.poll() is None for _ in looks(_CLOSE_SECONDS))
+        ended = not all(process.poll() is None for _ in poll_for(_CLOSE_SECONDS))
         with self._log.open("rb") as log:
             log.seek(max(self._log.stat().st_size - _CRASH_BYTES, 0))
             lines = self._secrets.redact(log.read().decode(errors="replace")).splitlines()
@@ -184,19 +176,16 @@ class OwnedServer:
             raise TargetError(f"Another process is already listening on {self._host_and_port}.")
         self._configure(settings)
         try:
-            with self._log.open("ab") as log:
-                self._process = subprocess.Popen(  # noqa: S603 (the user's own command)
-                    self._filled(), stdin=subprocess.DEVNULL, stdout=log, stderr=log, start_new_session=True
-                )
+            self._process = supervisor.launch(self._filled(), self._log)
         except OSError as error:
             raise TargetError(f"Cannot run `{self._command}`: {error.strerror}.") from error
-        self._reap = weakref.finalize(self, _kill, self._process)
+        self._reap = weakref.finalize(self, supervisor.kill_group, self._process)
 
     def await_greeting(self) -> None:
         """Wait until the launched server sends INFO to new connections."""
         process = self._process
         assert process is not None, "the server was not launched"
-        for _ in looks(_START_SECONDS):
+        for _ in poll_for(_START_SECONDS):
             if _greets(self.target):
                 return
             if process.poll() is not None:
@@ -228,7 +217,7 @@ class OwnedServer:
         said = self._log.stat().st_size
         self._configure(settings, "reload")
         self._process.send_signal(signal.SIGHUP)
-        for _ in looks(_RELOAD_SECONDS):
+        for _ in poll_for(_RELOAD_SECONDS):
             new_output = self._log.read_bytes()[said:]
             if _NOT_RELOADED in new_output:
                 raise TargetError(f"`{self._command}` rejected the new configuration{self._last_words()}")
@@ -238,12 +227,12 @@ class OwnedServer:
     def send_signal(self, number: signal.Signals) -> None:
         """Send a signal to the running server's process group."""
         assert self._process is not None, "the server is not running"
-        _send(self._process, number)
+        supervisor.signal_group(self._process, number)
 
     def await_exit(self, seconds: float) -> None:
         """Wait up to ``seconds`` for the running server to exit by itself. Call ``stop`` afterwards."""
         assert self._process is not None, "the server is not running"
-        _is_gone(self._process, seconds)
+        supervisor.await_group(self._process, seconds)
 
     def forget(self) -> None:
         """Kill the server, delete its store and discard its custom settings."""
@@ -309,9 +298,9 @@ class OwnedServer:
         process, self._process = self._process, None
         if process is None:
             return True
-        _send(process, number)
-        ended = _is_gone(process, _STOP_SECONDS if seconds is None else seconds)
-        _kill(process)
+        supervisor.signal_group(process, number)
+        ended = supervisor.await_group(process, _STOP_SECONDS if seconds is None else seconds)
+        supervisor.kill_group(process)
         self._reap.detach()
         return ended
 
@@ -322,21 +311,6 @@ class OwnedServer:
         return (
             f". Its log ends with: {' / '.join(lines[-_LOG_LINES:])[-_LOG_SHOWN:]}" if lines else ". Its log is empty."
         )
-
-
-def free_port() -> int:
-    """Return a free port on 127.0.0.1.
-
-    The port is below the ephemeral range, so that the operating system cannot assign it to an outgoing connection.
-    """
-    while True:
-        port = _PORTS[secrets.randbelow(len(_PORTS))]
-        if port in _recent_ports:
-            continue
-        _recent_ports.append(port)
-        with suppress(OSError):
-            socket.create_server((HOST, port)).close()
-            return port
 
 
 def _words(command: str) -> list[str]:
@@ -367,40 +341,3 @@ def _greets(target: str) -> bool:
             return connection.recv(4) == b"INFO"
     except OSError:
         return False
-
-
-def _is_gone(process: subprocess.Popen[bytes], seconds: float) -> bool:
-    """Return whether a process exits within ``seconds``. After the process exits, wait briefly for its children."""
-    if all(process.poll() is None for _ in looks(seconds)):
-        return False
-    for _ in looks(_LEFT_SECONDS):
-        if not _send(process, 0):
-            break
-    return True
-
-
-def looks(seconds: float) -> Iterator[None]:
-    """Yield at short intervals for the given number of seconds, for use in a polling loop.
-
-    If a sleep between polls lasts longer than requested, the extra time does not count towards the timeout. A machine
-    that is busy enough to delay the polling loop also delays the server that the loop is waiting for.
-    """
-    while seconds > 0:
-        began = time.monotonic()
-        yield
-        seconds -= time.monotonic() - began + _POLL_SECONDS
-        time.sleep(_POLL_SECONDS)
-
-
-def _send(process: subprocess.Popen[bytes], number: int) -> bool:
-    """Send a signal to a process group and return whether the group still exists."""
-    try:
-        os.killpg(process.pid, number)
-    except (ProcessLookupError, PermissionError):
-        return False
-    return True
-
-
-def _kill(process: subprocess.Popen[bytes]) -> None:
-    _send(process, signal.SIGKILL)
-    process.wait()

@@ -11,8 +11,9 @@ from refjs.conform.access import at_any_port
 from refjs.conform.link import Arrival, Link, SocketLink, TargetError, parse_url
 from refjs.conform.matching import Json
 from refjs.conform.owned.configuration import UnsupportedError
-from refjs.conform.owned.server import HOST, OwnedServer, free_port
+from refjs.conform.owned.server import HOST, OwnedServer
 from refjs.conform.vector import Need, Operation, Reload, Restart, Start, Stop, Vector
+from refjs.processes.ports import free_port
 from refjs.types.units import Nanos
 
 NO_SETTING: Final = "not run: the adapter cannot express the vector's settings"

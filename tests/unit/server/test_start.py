@@ -9,18 +9,10 @@ from contextlib import contextmanager
 
 import pytest
 
+from refjs.processes.ports import free_ports
 from refjs.testing.peer import RefjsServer
 
 HOST = "127.0.0.1"
-
-
-def free_ports(count: int) -> list[int]:
-    """Return ports that no socket listens on."""
-    sockets = [socket.create_server((HOST, 0)) for _ in range(count)]
-    ports = [each.getsockname()[1] for each in sockets]
-    for each in sockets:
-        each.close()
-    return ports
 
 
 def connect(server: RefjsServer) -> socket.socket:

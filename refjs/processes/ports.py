@@ -1,0 +1,33 @@
+"""Finds free TCP ports for servers that must keep their address across restarts."""
+
+from __future__ import annotations
+
+import secrets
+import socket
+from collections import deque
+from contextlib import suppress
+from typing import Final
+
+_PORTS: Final = range(15_000, 32_000)
+_recent: Final[deque[int]] = deque(maxlen=2_000)
+"""The ports that were tried last. A server that is down for a while must get its ports back."""
+
+
+def free_port() -> int:
+    """Return a free port on 127.0.0.1.
+
+    The port is below the ephemeral range, so that the operating system cannot assign it to an outgoing connection.
+    """
+    while True:
+        port = _PORTS[secrets.randbelow(len(_PORTS))]
+        if port in _recent:
+            continue
+        _recent.append(port)
+        with suppress(OSError):
+            socket.create_server(("127.0.0.1", port)).close()
+            return port
+
+
+def free_ports(count: int) -> list[int]:
+    """Return ``count`` TCP ports that are currently free."""
+    return [free_port() for _ in range(count)]
