@@ -39,15 +39,23 @@ class Copier:
         self.origin, self.consumer = origin, None
         if origin is None:
             return
-        self.consumer = Consumer(self.source.describe(), self._configure_consumer(origin), origin.stream, origin.now)
-        origin.readers.append(self.consumer)
+        name = f"{self.destination.stream.config.name} {'' if self.is_mirror else self.source.describe()}"
+        self.consumer = next((each for each in origin.readers if each.name == name), None)  # CON-SRC-005
+        if self.consumer is None:
+            self.consumer = Consumer(name, self._configure_consumer(origin), origin.stream, origin.now)
+            origin.readers.append(self.consumer)
         if self.is_mirror:  # STR-MIR-014
             self.destination.stream.skip_to(self.consumer.delivered.stream_seq)
 
     def recover(self) -> None:
-        """Continue after a restart, in which a consumer that is not durable is lost."""
+        """Continue after a restart, in which a consumer that is not durable is lost.
+
+        If the destination is lost instead, its durable consumer stays on the origin, and still retains messages.
+        """
         if self.origin and self.consumer and not self.consumer.config.durable:
             self.origin.readers.remove(self.consumer)
+            self.origin = self.consumer = None
+        if self.destination.stream.config.storage == "memory":
             self.origin = self.consumer = None
 
     def _configure_consumer(self, origin: JetStream) -> ConsumerConfig:

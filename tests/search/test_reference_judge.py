@@ -197,3 +197,18 @@ def test_reference_and_core_agree_on_the_consumer_limits_that_refuse_a_source(re
     builder.ask("STREAM.CREATE.%C", {"name": "%C", "storage": "memory", "sources": [{"name": "%S"}]})
     builder.publish("%.a")
     assert_agreement(builder)
+
+
+@pytest.mark.req("STR-MIR-009", "CON-SRC-005")
+@pytest.mark.parametrize("copies", [{"mirror": {"name": "%S"}}, {"sources": [{"name": "%S"}]}])
+def test_durable_consumer_of_a_copy_in_memory_outlasts_a_restart(copies: dict[str, Json]) -> None:
+    """The consumer retains messages, and a new copy with the same name continues with it."""
+    builder = TraceBuilder()
+    builder.create(retention="interest", storage="file")
+    put_consumer(builder, "C")
+    for _ in range(2):
+        builder.ask("STREAM.CREATE.%C", {"name": "%C", "storage": "memory", **copies})
+        builder.publish("%.a")
+        builder.restart()
+        builder.publish("%.a")
+    assert_agreement(builder)
