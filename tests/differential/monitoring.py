@@ -5,13 +5,13 @@ from __future__ import annotations
 import json
 import re
 import socket
-import time
 import urllib.error
 import urllib.request
 from typing import Final, NamedTuple, TypeAlias
 
 from refjs.testing.peer import ServerProcess
 from tests.differential.go_words import in_common_words
+from tests.support.waiting import until
 
 Json: TypeAlias = "dict[str, Json] | list[Json] | str | int | float | bool | None"
 
@@ -108,11 +108,7 @@ def play(server: ServerProcess) -> list[Client]:
 
 def wait_for(server: ServerProcess, path: str, member: str, count: int) -> None:
     """Wait until a field of a page reaches ``count``."""
-    for _ in range(5000):
-        if json.loads(fetch(server, path).body)[member] >= count:
-            return
-        time.sleep(0.005)
-    raise AssertionError(f"{path} does not get to {count} {member}")
+    until(lambda: json.loads(fetch(server, path).body)[member] >= count, f"{count} {member} on {path}")
 
 
 def comparable(value: Json, key: str = "") -> Json:

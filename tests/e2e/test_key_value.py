@@ -13,7 +13,7 @@ from nats.js.errors import APIError, KeyNotFoundError, KeyWrongLastSequenceError
 from nats.js.kv import KeyValue
 
 from tests.e2e.conftest import Stage
-from tests.support.leafnode_sides import until
+from tests.support.waiting import until_async
 
 WAIT = 30.0
 
@@ -273,7 +273,7 @@ def test_bucket_can_be_sourced_and_mirrored(stage: Stage) -> None:
         async def is_copied() -> bool:
             return (await js.stream_info("KV_twin")).state.last_seq == 3
 
-        await until(is_copied)
+        await until_async(is_copied, seconds=30)
         last = await js.get_last_msg("KV_twin", "$KV.origin.colour")
         assert (last.seq, (last.headers or {}).get("KV-Operation")) == (3, "DEL")
 

@@ -25,8 +25,9 @@ from benchmarks.failover import KINDS, PAGE
 from benchmarks.generated import put
 from refjs.testing.cluster import ClusterProcesses
 from tests.released_server import build_nats_server
-from tests.support.cluster_load import connect, until
+from tests.support.cluster_load import connect
 from tests.support.toolchains import running_consumer
+from tests.support.waiting import until_async
 
 CLIENTS: Final = {"go": "nats.go", "javascript": "nats.js", "java": "jnats", "python": "nats-py"}
 _VICTIM: Final = "n3"
@@ -97,13 +98,13 @@ async def _time_consumers(client: Client, url: str, fault: Callable[[], Awaitabl
         for name in CLIENTS:
             await stack.enter_async_context(_consuming(url, name, received[name]))
         stack.callback(asyncio.create_task(publish()).cancel)
-        await until(lambda: have_all(0), "all clients consume")
+        await until_async(lambda: have_all(0), "all clients consume")
         await asyncio.sleep(1)
         began = monotonic()
         await fault()
         done = monotonic()
         with suppress(AssertionError):
-            await until(lambda: have_all(done), "all clients resume", _PATIENCE)
+            await until_async(lambda: have_all(done), "all clients resume", _PATIENCE)
     return {name: next((at - began for sent, at in each if sent > done), _PATIENCE) for name, each in received.items()}
 
 

@@ -12,8 +12,9 @@ import pytest
 
 from refjs.testing.cluster import ClusterProcesses, free_ports
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
-from tests.support.token_cluster import Session, eventually
+from tests.support.session import Session
 from tests.support.toolchains import surveyor
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.needs("go"), pytest.mark.peer("2.15.3")]
 

@@ -12,17 +12,10 @@ from nats.errors import Error
 from nats.js.errors import Error as JetStreamError
 
 from refjs.testing.cluster import ClusterProcesses
+from tests.support.waiting import until_async
 
 STREAM = "ORDERS"
 TIMEOUT = 60.0
-
-
-async def until(done: Callable[[], bool], what: str, seconds: float = TIMEOUT) -> None:
-    """Wait for a condition, and fail if it does not hold in time."""
-    deadline = time.monotonic() + seconds
-    while not done():
-        assert time.monotonic() < deadline, f"not within {seconds} s: {what}"
-        await asyncio.sleep(0.02)
 
 
 async def connect(urls: list[str]) -> Client:
@@ -85,7 +78,7 @@ class Publisher:
     async def more(self, count: int = 20) -> None:
         """Wait until ``count`` more messages are acknowledged."""
         wanted = len(self.acked) + count
-        await until(lambda: len(self.acked) >= wanted, f"{count} more messages")
+        await until_async(lambda: len(self.acked) >= wanted, f"{count} more messages")
 
 
 async def read_all(client: Client, count: int) -> list[tuple[int, str]]:

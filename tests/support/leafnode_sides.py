@@ -2,12 +2,11 @@
 
 from __future__ import annotations
 
-import asyncio
 import re
 import tempfile
 import time
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Self
@@ -21,6 +20,7 @@ from nats.errors import TimeoutError as NatsTimeoutError
 from refjs.server.settings.top import read_config
 from refjs.testing.inprocess import InProcessServer
 from refjs.testing.peer import RealServer
+from tests.support.waiting import until_async
 
 SECONDS = 30.0
 _POLL_SECONDS = 0.02
@@ -149,14 +149,6 @@ async def connected(side: Side, **options: str) -> AsyncIterator[Client]:
         await client.close()
 
 
-async def until(question: Callable[[], Awaitable[bool]]) -> None:
-    """Call ``question`` until it returns True, and fail on a timeout."""
-    deadline = time.monotonic() + SECONDS
-    while not await question():
-        assert time.monotonic() < deadline, "it never came to be"
-        await asyncio.sleep(_POLL_SECONDS)
-
-
 async def answer(client: Client, subject: str, text: bytes, queue: str = "") -> None:
     """Let ``client`` respond to requests on ``subject`` with ``text`` followed by the request's payload."""
 
@@ -179,5 +171,5 @@ async def asked(client: Client, subject: str, body: bytes = b"") -> bytes:
         got.append(message.data)
         return True
 
-    await until(ask)
+    await until_async(ask, seconds=SECONDS)
     return got[0]

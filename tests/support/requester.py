@@ -1,14 +1,15 @@
-"""A minimal blocking client of a real server, which sends one request at a time and waits for its response."""
+"""A blocking client of a real server, which sends one request at a time and waits for its response."""
 
 from __future__ import annotations
 
 import json
-import socket
 from typing import Final, Self, TypeAlias, final
+
+from refjs.wire import client as wire
+from tests.support.session import Session
 
 Json: TypeAlias = dict[str, "Json"] | list["Json"] | str | int | float | bool | None
 
-_CONNECT: Final = b'CONNECT {"verbose":false,"headers":true,"no_responders":true}\r\nSUB _R.* 1\r\nPING\r\n'
 _TIMEOUT_SECONDS: Final = 30.0
 
 
@@ -17,19 +18,15 @@ class Requester:
     """A connection that sends requests and waits for the responses."""
 
     def __init__(self, address: tuple[str, int]) -> None:
-        self._socket = socket.create_connection(address, timeout=_TIMEOUT_SECONDS)
-        self._stream = self._socket.makefile("rb")
+        self._session = Session(address[1], host=address[0], inbox=b"_R")
         self._asked = 0
-        self._stream.readline()
-        self._socket.sendall(_CONNECT)
-        assert self._stream.readline() == b"PONG\r\n"
+        assert not self._session.closed, self._session.errors
 
     def __enter__(self) -> Self:
         return self
 
     def __exit__(self, *_exc: object) -> None:
-        self._stream.close()
-        self._socket.close()
+        self._session.close()
 
     def request(self, subject: str, body: bytes = b"", headers: bytes = b"") -> bytes:
         """Publish ``body`` on ``subject``, and return the first response, including its headers."""
@@ -43,15 +40,12 @@ class Requester:
 
     def publish(self, subject: str, reply: bytes, body: bytes = b"", headers: bytes = b"") -> None:
         """Publish without waiting for a response."""
-        if headers:
-            verb, sizes = b"HPUB", b"%d %d" % (len(headers), len(headers) + len(body))
-        else:
-            verb, sizes = b"PUB", b"%d" % len(body)
-        self._socket.sendall(b"%b %b %b %b\r\n%b%b\r\n" % (verb, subject.encode(), reply, sizes, headers, body))
+        name = subject.encode()
+        self._session.write(wire.hpub(name, headers, body, reply) if headers else wire.pub(name, body, reply))
 
     def listen(self, subject: str) -> None:
         """Also subscribe to ``subject``."""
-        self._socket.sendall(b"SUB %b 2\r\n" % subject.encode())
+        self._session.write(wire.sub(subject.encode(), b"2"))
 
     def ask(self, endpoint: str, body: bytes | Json = b"") -> dict[str, Json]:
         """Send a request to ``$JS.API.<endpoint>``, and return the response's JSON without any headers."""
@@ -61,14 +55,14 @@ class Requester:
         return answer
 
     def receive(self) -> tuple[bytes, bytes]:
-        """Return the subject and the body of the next message. Both are empty if the server only sent PING."""
-        words = self._stream.readline().split()
-        if words[0] == b"PING":
-            self._socket.sendall(b"PONG\r\n")
-            return b"", b""
-        assert words[0] in (b"MSG", b"HMSG"), words
-        size = int(words[-1])
-        return words[1], self._stream.read(size + 2)[:size]
+        """Return the subject and the body of the next message."""
+        session = self._session
+        session.read_until(lambda: bool(session.messages or session.errors), _TIMEOUT_SECONDS)
+        if not session.messages:
+            assert not session.errors, session.errors
+            raise ConnectionError("the server closed the connection") if session.closed else TimeoutError
+        message = session.messages.pop(0)
+        return message.subject, message.body
 
 
 def error_of(answer: dict[str, Json]) -> tuple[Json, Json, Json] | None:

@@ -3,14 +3,11 @@
 from __future__ import annotations
 
 import itertools
-import json
-import socket
 import time
 from collections.abc import Callable
-from contextlib import ExitStack, suppress
-from typing import Any, Final, Self, TypeVar
+from contextlib import ExitStack
+from typing import Final, Self
 
-from refjs.account.claims.jwt import encode_part
 from refjs.testing.cluster import ClusterProcesses
 from refjs.testing.identities import (
     JETSTREAM,
@@ -25,110 +22,11 @@ from refjs.testing.identities import (
     user_token,
 )
 from refjs.testing.peer import ServerProcess
-from refjs.wire import client as wire
-from refjs.wire.client import ClientParser, ErrReceived, InfoReceived, MsgReceived, PingReceived, PongReceived
-
-T = TypeVar("T")
+from tests.support.session import Session
+from tests.support.waiting import eventually
 
 FULL: Final = '{ type: full, dir: "./jwt", allow_delete: true, interval: "1s", timeout: "500ms" }'
 CACHE: Final = '{ type: cache, dir: "./jwt", timeout: "500ms" }'
-_PATIENCE: Final = 40.0
-_INBOXES: Final = itertools.count()
-
-
-def eventually(get: Callable[[], T], wanted: Callable[[T], object] = bool, seconds: float = _PATIENCE) -> T:
-    """Call ``get`` until its result satisfies ``wanted`` or ``seconds`` have passed, and return the last result."""
-    deadline = time.monotonic() + seconds
-    while not wanted(value := get()) and time.monotonic() < deadline:
-        time.sleep(0.1)
-    return value
-
-
-class Session:
-    """A client connection. ``errors`` holds the server's ``-ERR`` texts, and ``messages`` the messages received."""
-
-    def __init__(self, port: int, signer: Key | None = None, **options: object) -> None:
-        self.messages: list[MsgReceived] = []
-        self.errors: list[str] = []
-        self.closed = False
-        self.info: dict[str, Any] = {}
-        self._socket = socket.create_connection(("127.0.0.1", port))
-        self._parser = ClientParser()
-        self._pongs = 0
-        self._ids = itertools.count(2)
-        self._inbox = b"_INBOX.%d" % next(_INBOXES)
-        self._read_until(lambda: bool(self.info), _PATIENCE)
-        options = {"verbose": False, "headers": True, "no_responders": True, "protocol": 1, **options}
-        if signer is not None:
-            options["sig"] = encode_part(signer.sign(self.info["nonce"].encode()))
-        self.send(wire.connect(json.dumps(options).encode()) + wire.sub(self._inbox + b".*", b"1"))
-
-    def send(self, data: bytes = b"") -> bool:
-        """Send ``data``, and wait until the server has handled it. Return whether the connection is still open."""
-        pongs = self._pongs
-        try:
-            self._socket.sendall(data + b"PING\r\n")
-        except OSError:
-            self.closed = True
-        self._read_until(lambda: self._pongs > pongs, _PATIENCE)
-        return not self.closed
-
-    def sub(self, subject: str, queue: str = "") -> None:
-        """Subscribe to ``subject``."""
-        self.send(wire.sub(subject.encode(), b"%d" % next(self._ids), queue.encode()))
-
-    def pub(self, subject: str | bytes, body: bytes = b"", reply: bytes = b"") -> None:
-        """Publish a message."""
-        self.send(wire.pub(subject if isinstance(subject, bytes) else subject.encode(), body, reply))
-
-    def ask(self, subject: str, body: str = "", count: int = 1, seconds: float = 5.0) -> list[bytes]:
-        """Send a request, and return the payloads of the replies after ``count`` have come or ``seconds`` passed."""
-        inbox = b"%b.%d" % (self._inbox, next(self._ids))
-        self.pub(subject, body.encode(), inbox)
-        self._read_until(lambda: sum(each.subject == inbox for each in self.messages) >= count, seconds)
-        replies = [each.payload for each in self.messages if each.subject == inbox]
-        self.messages = [each for each in self.messages if each.subject != inbox]
-        return replies
-
-    def json(self, subject: str, body: object = None, seconds: float = 5.0) -> dict[str, Any]:
-        """Send a request, and return the JSON reply, or an empty dict if there is none."""
-        replies = self.ask(subject, "" if body is None else json.dumps(body), seconds=seconds)
-        return dict(json.loads(replies[0])) if replies and replies[0] else {}
-
-    def take(self, count: int = 1, seconds: float = 5.0) -> list[MsgReceived]:
-        """Remove and return the received messages, after ``count`` have come or ``seconds`` have passed."""
-        self._read_until(lambda: len(self.messages) >= count, seconds)
-        taken, self.messages = self.messages, []
-        return taken
-
-    def close(self) -> None:
-        """Close the connection."""
-        self.closed = True
-        self._socket.close()
-
-    def _read_until(self, done: Callable[[], bool], seconds: float) -> None:
-        deadline = time.monotonic() + seconds
-        while not done() and not self.closed and (left := deadline - time.monotonic()) > 0:
-            self._socket.settimeout(left)
-            try:
-                data = self._socket.recv(1 << 16)
-            except TimeoutError:
-                return
-            except ConnectionError:
-                data = b""
-            self.closed = not data
-            for event in self._parser.feed(data):
-                if isinstance(event, MsgReceived):
-                    self.messages.append(event)
-                elif isinstance(event, InfoReceived):
-                    self.info |= json.loads(event.json)
-                elif isinstance(event, ErrReceived):
-                    self.errors.append(event.text)
-                elif isinstance(event, PongReceived):
-                    self._pongs += 1
-                elif isinstance(event, PingReceived):
-                    with suppress(OSError):
-                        self._socket.sendall(wire.PONG)
 
 
 class Realm:

@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import io
-import time
-from collections.abc import Callable
 
 import pytest
 from rich.table import Table
@@ -12,6 +10,7 @@ from rich.text import Text
 
 from refjs import terminal
 from refjs.terminal import Progress, make_console, printable
+from tests.support.waiting import until
 
 ODD = "[/dev] :smile: \x1b]0;x\x9b"
 SHOWN = r"[/dev] :smile: \x1b]0;x\x9b"
@@ -58,13 +57,6 @@ def test_a_long_job_shows_progress_on_stderr(monkeypatch: pytest.MonkeyPatch, *,
     monkeypatch.setattr(terminal, "LINE_SECONDS", 0.01)
     with Progress(ODD, 2000, completed=1, unit="runs") as progress:
         progress.advance()
-        _wait_for(lambda: f"{SHOWN}: 2 of 2,000 runs (0:0" in stderr.getvalue())
+        until(lambda: f"{SHOWN}: 2 of 2,000 runs (0:0" in stderr.getvalue(), seconds=10)
     assert stderr.getvalue().endswith("\x1b[2K" if is_terminal else ")\n")
     assert ("\x1b" in stderr.getvalue()) == is_terminal
-
-
-def _wait_for(condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 10
-    while not condition():
-        assert time.monotonic() < deadline
-        time.sleep(0.01)

@@ -6,7 +6,8 @@ import pytest
 
 from refjs.testing.identities import account_key
 from refjs.testing.peer import RealServer, RefjsServer
-from tests.support.token_cluster import FULL, Realm, TokenCluster, eventually
+from tests.support.token_cluster import FULL, Realm, TokenCluster
+from tests.support.waiting import eventually
 
 pytestmark = [pytest.mark.slow, pytest.mark.peer("2.15.4")]
 Kind = type[RealServer] | type[RefjsServer]

@@ -31,7 +31,9 @@ from refjs.testing.identities import (
     user_token,
 )
 from refjs.testing.peer import RealServer, RefjsServer, ServerNotReadyError, ServerProcess
-from tests.support.token_cluster import CACHE, FULL, Realm, Session, eventually
+from tests.support.session import Session
+from tests.support.token_cluster import CACHE, FULL, Realm
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.peer("2.15.4")
 

@@ -27,7 +27,9 @@ from refjs.testing.identities import JETSTREAM, UNLIMITED, Key, account_key, tok
 from refjs.testing.inprocess import InProcessServer
 from refjs.testing.peer import RealServer, RefjsServer, ServerNotReadyError
 from tests.support.certificates import Authority
-from tests.support.token_cluster import Realm, Session, eventually
+from tests.support.session import Session
+from tests.support.token_cluster import Realm
+from tests.support.waiting import eventually
 
 pytestmark = pytest.mark.peer("2.15.4")
 

@@ -31,8 +31,7 @@ def _served(client: Requester, subject: str, body: bytes, block: bytes = b"") ->
     deadline = time.monotonic() + _PATIENCE_SECONDS
     while True:
         client.publish(subject, b"_R.served", body, block)
-        while not (message := client.receive())[0]:
-            pass
+        message = client.receive()
         if not message[1].startswith(b"NATS/1.0 503"):
             return message[1]
         assert time.monotonic() < deadline, f"nobody serves {subject}"

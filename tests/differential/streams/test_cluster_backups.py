@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import Callable
 from typing import Final
 
 import pytest
@@ -14,6 +13,7 @@ from refjs.testing.peer import RealServer, ServerProcess
 from tests.differential.following import FollowingServer
 from tests.support.real_backup import BACKUP
 from tests.support.requester import Json, Requester, error_of
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.peer
 
@@ -37,14 +37,6 @@ DURING: Final = (
 """The requests that are sent for a stream during its restore."""
 
 
-def _until(found: Callable[[], bool]) -> None:
-    """Wait until ``found`` returns true."""
-    deadline = time.monotonic() + TIMEOUT_SECONDS
-    while not found():
-        assert time.monotonic() < deadline
-        time.sleep(0.05)
-
-
 def _await_cluster(requester: Requester) -> None:
     """Wait until an R3 stream can be created. Before that, requests may get no response at all."""
 
@@ -58,7 +50,7 @@ def _await_cluster(requester: Requester) -> None:
             subject, body = requester.receive()
         return subject == b"_R.ready"
 
-    _until(works)
+    until(works)
 
 
 def _invite(requester: Requester, name: str, replicas: int) -> str:
@@ -70,7 +62,7 @@ def _invite(requester: Requester, name: str, replicas: int) -> str:
 
 def _feed(requester: Requester, target: str, backup: bytes) -> None:
     """Upload a backup, after the server that the client is connected to knows the restore subject."""
-    _until(lambda: requester.request(target, backup[:200]) == b"")
+    until(lambda: requester.request(target, backup[:200]) == b"")
     for at in range(200, len(backup), 500):
         assert requester.request(target, backup[at : at + 500]) == b""
 
@@ -91,7 +83,7 @@ def _restored(requester: Requester, name: str, replicas: int) -> object:
                 consumer.update(each)
         return "config" in consumer
 
-    _until(complete)
+    until(complete)
     return list(end), state["messages"], state["last_seq"], consumer["config"], consumer["num_ack_pending"]
 
 

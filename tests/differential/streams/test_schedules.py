@@ -18,6 +18,7 @@ from refjs.types.units import SECOND
 from refjs.wire import headers
 from tests.differential.layouts.pool import Servers, connected
 from tests.support.requester import Json, Requester
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.peer
 
@@ -186,10 +187,7 @@ def test_what_schedules_store_is_the_same(servers: Servers) -> None:
 
 
 def _wait_for(requester: Requester, subject: str) -> None:
-    deadline = time.monotonic() + 20
-    while "error" in requester.ask("STREAM.MSG.GET.S", {"last_by_subj": subject}):
-        assert time.monotonic() < deadline
-        time.sleep(0.02)
+    until(lambda: "error" not in requester.ask("STREAM.MSG.GET.S", {"last_by_subj": subject}), subject, 20)
 
 
 ZONES: Final = ("UTC", "Europe/Berlin", "America/New_York", "Australia/Lord_Howe", "Asia/Kolkata", "Africa/Casablanca")

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 import json
 import os
 import re
@@ -10,7 +9,6 @@ import shutil
 import subprocess
 import urllib.error
 import urllib.request
-from collections.abc import Callable
 from pathlib import Path
 from typing import final
 
@@ -20,8 +18,8 @@ from refjs.testing.cluster import ClusterProcesses
 from refjs.testing.peer import RealServer, ServerProcess
 from tests.differential.following import FollowingServer
 from tests.support import missing_tools
-from tests.support.cluster_load import until
 from tests.support.requester import Requester
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.peer
 _TIMESTAMP = re.compile(r"^.*\[FTL\] ")
@@ -125,10 +123,6 @@ def test_unreadable_stream_does_not_affect_other_streams(
         assert b'"messages":1' in client.request("$JS.API.STREAM.INFO.A")
 
 
-def _until(done: Callable[[], bool]) -> None:
-    asyncio.run(until(done, "what its health says"))
-
-
 @pytest.mark.slow
 @pytest.mark.req("CLU-REC-006", "EVT-MON-007")
 @pytest.mark.parametrize("kind", [FollowingServer, RealServer])
@@ -149,7 +143,7 @@ def test_cluster_serves_a_stream_that_one_replica_cannot_read(kind: type[Followi
     well = str({"status": "ok"})
     with ClusterProcesses(start, 3) as cluster:
         first, *_, last = cluster.servers.values()
-        _until(lambda: health(first) == health(last) == well)
+        until(lambda: health(first) == health(last) == well, seconds=60)
         with Requester((first.host, first.port)) as client:
             client.ask("STREAM.CREATE.S", {"name": "S", "num_replicas": 3})
             client.request("S", b"x")
@@ -157,10 +151,10 @@ def test_cluster_serves_a_stream_that_one_replica_cannot_read(kind: type[Followi
             (home,) = (path for path in last.store_dir.glob("jetstream/$G/**/S*") if path.is_dir())
             home.chmod(0o000)
             last.start()
-            _until(lambda: "JetStream stream '$G > S' is not current" in health(last))
+            until(lambda: "JetStream stream '$G > S' is not current" in health(last), seconds=60)
             assert b'"seq":2' in client.request("S", b"x")
             home.chmod(0o700)
             last.restart()
-            _until(lambda: health(last) == well)
+            until(lambda: health(last) == well, seconds=60)
             with urllib.request.urlopen(f"{last.monitor_url}/jsz", timeout=30) as page:
                 assert json.load(page)["messages"] == 2

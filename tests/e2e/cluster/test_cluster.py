@@ -18,7 +18,8 @@ from nats.errors import NoRespondersError
 from refjs.testing.cluster import ClusterProcesses, free_ports
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 from tests.e2e.conftest import KINDS
-from tests.support.cluster_load import Publisher, connect, create_stream, lose_nothing, read_all, until
+from tests.support.cluster_load import Publisher, connect, create_stream, lose_nothing, read_all
+from tests.support.waiting import until_async
 
 
 @pytest.fixture(scope="module", name="cluster")
@@ -61,13 +62,13 @@ def test_wiped_server_catches_up_and_a_new_server_joins_under_load() -> None:
         shutil.rmtree(wiped.store_dir)
         wiped.start()
         lost = len(publisher.acked)
-        await until(lambda: _messages(wiped) >= lost, "the wiped server has caught up")
+        await until_async(lambda: _messages(wiped) >= lost, "the wiped server has caught up")
         cluster.servers["n1"].kill()
         await publisher.more()
         cluster.servers["n1"].start()
         flags = ["--server_name", "n4", "--cluster_name", "test", "--cluster", "nats://127.0.0.1:-1"]
         with RefjsServer(*flags, "--routes", cluster.routes, "-m", "-1") as fourth:
-            await until(
+            await until_async(
                 lambda: _page(fourth, "jsz").get("meta_cluster", {}).get("cluster_size") == 4, "a fourth member"
             )
             await publisher.more()
@@ -128,7 +129,7 @@ def test_messages_and_requests_are_routed_across_servers(cluster: ClusterProcess
         for _ in range(50):
             await here.publish("work", b"")
         assert (await plain.next_msg(10)).data == big
-        await until(lambda: sum(each.pending_msgs for each in shared) == 50, "each message for one of the crew")
+        await until_async(lambda: sum(each.pending_msgs for each in shared) == 50, "each message for one of the crew")
         with pytest.raises(NoRespondersError):
             await here.request("nobody", b"", timeout=5)
         for client in clients:

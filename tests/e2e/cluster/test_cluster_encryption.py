@@ -8,7 +8,8 @@ import pytest
 
 from refjs.testing.cluster import ClusterProcesses
 from refjs.testing.peer import RefjsServer, ServerNotReadyError
-from tests.support.cluster_load import STREAM, connect, create_stream, until
+from tests.support.cluster_load import STREAM, connect, create_stream
+from tests.support.waiting import until_async
 
 
 @pytest.mark.req("CFG-JS-005")
@@ -24,7 +25,7 @@ def test_encrypted_cluster_stores_no_plaintext() -> None:
             await client.jetstream().publish(f"{STREAM}.hidden", b"PAYLOAD", headers={"Nats-Msg-Id": f"HEADER{text}"})
         stores = [server.store_dir for server in cluster.servers.values()]
         kept = [file for store in stores for file in store.rglob("*") if file.is_file()]
-        await until(
+        await until_async(
             lambda: sum(file.stat().st_size for file in kept) > 3 * 20 * len("PAYLOAD"), "everything is written"
         )
         everything = b"".join(file.read_bytes() for file in kept)

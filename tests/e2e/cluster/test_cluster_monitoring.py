@@ -13,7 +13,8 @@ import pytest
 
 from refjs.testing.cluster import ClusterProcesses
 from refjs.testing.peer import RealServer, RefjsServer
-from tests.support.cluster_load import connect, create_stream, until
+from tests.support.cluster_load import connect, create_stream
+from tests.support.waiting import until_async
 
 SYSTEM = """
 accounts { $SYS { users: [{user: s, password: s}] }, A { jetstream: enabled, users: [{user: a, password: a}] } }
@@ -36,7 +37,9 @@ def _cluster(request: pytest.FixtureRequest) -> Iterator[ClusterProcesses]:
 async def _prepare(cluster: ClusterProcesses) -> None:
     client = await connect(cluster.urls)
     await create_stream(client)
-    await until(lambda: all(page(cluster, name, "healthz") == {"status": "ok"} for name in cluster.servers), "health")
+    await until_async(
+        lambda: all(page(cluster, name, "healthz") == {"status": "ok"} for name in cluster.servers), "health"
+    )
     await client.close()
 
 
@@ -117,14 +120,14 @@ def test_info_lists_the_connect_urls_of_running_servers(kind: type[RefjsServer |
         def told() -> object:
             return page(cluster, "n1", "varz").get("connect_urls")
 
-        asyncio.run(until(lambda: told() == urls, "the other server's address"))
+        asyncio.run(until_async(lambda: told() == urls, "the other server's address"))
         ws_urls = page(cluster, "n1", "varz")["ws_connect_urls"]
         assert isinstance(ws_urls, list)
         assert len(ws_urls) == 2
         assert _greeting(last.port, b"")["connect_urls"] == urls
         assert _greeting(int(ws_urls[0].rpartition(":")[2]), _UPGRADE)["connect_urls"] == ws_urls
         other.stop()
-        asyncio.run(until(lambda: told() == urls[:1], "the address of the last server"))
+        asyncio.run(until_async(lambda: told() == urls[:1], "the address of the last server"))
         assert _greeting(last.port, b"")["connect_urls"] == urls[:1]
 
 

@@ -12,7 +12,8 @@ import pytest
 from refjs.testing.cluster import ClusterProcesses
 from refjs.testing.peer import RefjsServer
 from tests.support.certificates import Authority, Pair
-from tests.support.cluster_load import STREAM, connect, create_stream, until
+from tests.support.cluster_load import STREAM, connect, create_stream
+from tests.support.waiting import until_async
 
 USER: Final = "authorization { user: route, password: secret }"
 UNKNOWN: Final = "certificate signed by unknown authority"
@@ -87,5 +88,5 @@ def test_route_with_a_bad_password_or_certificate_is_rejected(site: Site, name: 
     config = f"cluster {{ {block(site)} }}"
     with RefjsServer(*flags, "--routes", site.cluster.routes, jetstream=False, config=config) as unknown:
         assert unknown.wait_for_log(f"Error trying to connect to route (attempt 1): {own}"), unknown.log
-        asyncio.run(until(lambda: member.log.count(theirs) > before, f"n1 says {theirs}"))
+        asyncio.run(until_async(lambda: member.log.count(theirs) > before, f"n1 says {theirs}"))
         assert "Route connection created" not in unknown.log

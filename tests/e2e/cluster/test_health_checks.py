@@ -14,7 +14,8 @@ import pytest
 
 from refjs.testing.cluster import ClusterProcesses
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
-from tests.support.cluster_load import connect, create_stream, until
+from tests.support.cluster_load import connect, create_stream
+from tests.support.waiting import until_async
 from tests.unit.testing.control.helpers import coroutine
 
 KINDS = [
@@ -42,7 +43,7 @@ async def test_healthz_fails_in_lame_duck_mode_and_names_the_listeners(kind: typ
     with kind("-m", "-1", config=LISTENERS) as server:
         client = await connect([server.url])  # without a client, the server would exit at once
         server.send_signal(signal.SIGUSR2)
-        await until(lambda: fetch_page(server, "healthz")[0] != 200, "lame duck mode")
+        await until_async(lambda: fetch_page(server, "healthz")[0] != 200, "lame duck mode")
         for query in ("", "js-server-only=1", "js-enabled-only=1"):
             status, body = fetch_page(server, f"healthz?{query}")
             text, _, listeners = body["error"].partition(": ")
@@ -69,5 +70,5 @@ async def test_a_rolling_restart_with_empty_stores_keeps_new_streams(kind: type[
             server.stop()
             shutil.rmtree(server.store_dir)
             server.start()
-            await until(lambda server=server: fetch_page(server, "healthz")[0] == 200, "health")  # type: ignore[misc]
+            await until_async(lambda server=server: fetch_page(server, "healthz")[0] == 200, "health")  # type: ignore[misc]
             assert fetch_page(server, "jsz")[1]["messages"] == 1200

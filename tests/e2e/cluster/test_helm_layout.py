@@ -26,9 +26,9 @@ from nats.errors import Error
 
 from refjs.testing import identities
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
-from tests.support.cluster_load import until
 from tests.support.leaf_sites import page, stable_ports
 from tests.support.released_refjs import check_out
+from tests.support.waiting import until_async
 
 pytestmark = [pytest.mark.slow, pytest.mark.req("LEAF-CLU-001", "LEAF-CLU-002")]
 
@@ -241,14 +241,14 @@ async def _load(chart: Chart, *, crosses: bool) -> AsyncIterator[list[Writer]]:
 async def _progress(writers: list[Writer]) -> None:
     """Wait until each writer has had 20 more messages acknowledged."""
     goals = [(each, len(each.acked) + 20) for each in writers]
-    await until(lambda: all(len(each.acked) >= goal for each, goal in goals), "all writers continue", SECONDS)
+    await until_async(lambda: all(len(each.acked) >= goal for each, goal in goals), "all writers continue", SECONDS)
 
 
 async def _start(chart: Chart, names: tuple[str, ...], program: Program) -> None:
     for name in names:
         chart.launch(name, program)
     for name in names:
-        await until(partial(chart.is_healthy, name), f"{name} is healthy", SECONDS)
+        await until_async(partial(chart.is_healthy, name), f"{name} is healthy", SECONDS)
 
 
 async def _roll(chart: Chart, names: tuple[str, ...], writers: list[Writer]) -> None:
@@ -287,7 +287,7 @@ def test_a_rolling_restart_loses_no_acknowledged_message(tmp_path: Path) -> None
         await _start(chart, HUBS, RefjsServer)
         await chart.push_account()
         await _start(chart, LEAVES, RefjsServer)
-        await until(chart.is_linked, "each leaf server is connected", SECONDS)
+        await until_async(chart.is_linked, "each leaf server is connected", SECONDS)
         async with _load(chart, crosses=True) as writers:
             await _roll(chart, HUBS, writers)
             await _roll(chart, LEAVES, writers)
@@ -307,7 +307,7 @@ def test_both_clusters_are_upgraded_from_0_2_0(tmp_path: Path) -> None:
         async with _load(chart, crosses=False) as writers:
             await _roll(chart, HUBS, writers)
             await _roll(chart, LEAVES, writers)
-            await until(chart.is_linked, "each leaf server is connected", SECONDS)
+            await until_async(chart.is_linked, "each leaf server is connected", SECONDS)
 
     with _chart(tmp_path) as chart:
         asyncio.run(scenario(chart))
@@ -321,7 +321,7 @@ def test_a_hub_of_0_2_0_is_upgraded_with_a_leaf_cluster_attached(leaf: Program, 
     async def scenario(chart: Chart) -> None:
         await _start_old_hub(chart, old)
         await _start(chart, LEAVES, leaf)
-        await until(chart.is_linked, "each leaf server is connected", SECONDS)
+        await until_async(chart.is_linked, "each leaf server is connected", SECONDS)
         async with _load(chart, crosses=True) as writers:
             await _roll(chart, HUBS, writers)
 

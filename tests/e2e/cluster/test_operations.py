@@ -20,7 +20,8 @@ from nats.errors import Error
 from refjs.testing.cluster import ClusterProcesses, free_ports
 from refjs.testing.peer import ServerProcess
 from tests.e2e.cluster.test_health_checks import KINDS, fetch_page
-from tests.support.cluster_load import connect, create_stream, until
+from tests.support.cluster_load import connect, create_stream
+from tests.support.waiting import until_async
 from tests.unit.testing.control.helpers import coroutine
 
 pytestmark = pytest.mark.parametrize("kind", KINDS)
@@ -204,7 +205,7 @@ async def test_route_that_first_connects_to_itself_is_retried(kind: type[ServerP
 
     async with await asyncio.start_server(balance, "127.0.0.1", balancer):
         with member(other), member(own, "--routes", f"nats://127.0.0.1:{balancer}") as server:
-            await until(lambda: not targets and fetch_page(server, "routez")[1]["num_routes"] > 0, "a route", 15)
+            await until_async(lambda: not targets and fetch_page(server, "routez")[1]["num_routes"] > 0, "a route", 15)
             await asyncio.sleep(0.3)  # nats-server opens further connections.
         await asyncio.gather(*copies, return_exceptions=True)
 

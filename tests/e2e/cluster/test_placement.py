@@ -13,7 +13,8 @@ from nats.aio.client import Client
 from nats.errors import Error
 
 from refjs.testing.cluster import ClusterProcesses
-from tests.support.cluster_load import connect, until
+from tests.support.cluster_load import connect
+from tests.support.waiting import until_async
 
 SPREAD = 'jetstream { unique_tag: "az:" }'
 
@@ -39,7 +40,7 @@ def test_unique_tag_placement_follows_reloaded_server_tags() -> None:
         for server in cluster.servers.values():
             (server.home / "server.conf").write_text(f'{SPREAD}\nserver_tags: ["az:1"]')
             server.send_signal(signal.SIGHUP)
-        await until(lambda: cluster.log.count("Reloaded: tags") == 3, "all have read it")
+        await until_async(lambda: cluster.log.count("Reloaded: tags") == 3, "all have read it")
         answer = await create(client, 1)
         while "error" in answer:  # The other servers announce their tags periodically.
             answer = await create(client, 1)

@@ -27,8 +27,9 @@ from refjs.testing.cluster import ClusterProcesses
 from refjs.testing.peer import RefjsServer, ServerProcess
 from tests.e2e.cluster.test_health_checks import fetch_page
 from tests.e2e.cluster.test_upgrade import _api, _is_healthy, _lead
-from tests.support.cluster_load import STREAM, TIMEOUT, connect, until
+from tests.support.cluster_load import STREAM, TIMEOUT, connect
 from tests.support.store_files import corrupt, files_with, overwrite, read_files
+from tests.support.waiting import until_async
 from tests.unit.testing.control.helpers import coroutine
 
 pytestmark = pytest.mark.slow
@@ -104,7 +105,7 @@ class Stream:
     async def settle(self, *names: str) -> None:
         """Wait until each named server, or else every server, is healthy and has applied all changes."""
         for name in names or self.servers:
-            await until(partial(self._is_current, self.servers[name]), f"{name} is current")
+            await until_async(partial(self._is_current, self.servers[name]), f"{name} is current")
 
     def _is_current(self, server: ServerProcess) -> bool:
         assert server.running, server.log
@@ -244,7 +245,7 @@ async def test_follower_killed_during_a_compressed_erase_finishes_on_restart() -
         for turn, seq in enumerate(rng.sample(range(1, 2000), 12)):
             secret = b"<message %d>" % seq
             await stream.settle()
-            await until(partial(is_only_compressed, secret), "the message is compressed")
+            await until_async(partial(is_only_compressed, secret), "the message is compressed")
             before, deadline = segment_files(follower), time.monotonic() + 5
             await stream.client.publish(f"$JS.API.STREAM.MSG.DELETE.{STREAM}", json.dumps({"seq": seq}).encode(), "r")
             await stream.client.flush()
@@ -260,10 +261,10 @@ async def test_follower_killed_during_a_compressed_erase_finishes_on_restart() -
             await stream.erase(seq)
             follower.start()
             await stream.settle()
-            await until(lambda text=secret: not files_with(follower.store_dir, text), "the erasure", 20)  # type: ignore[misc]
+            await until_async(lambda text=secret: not files_with(follower.store_dir, text), "the erasure", 20)  # type: ignore[misc]
         await stream.check("n3")
         await _api(stream.client, f"STREAM.DELETE.{STREAM}", done_if=10059)
-        await until(lambda: not segment_files(follower), "the stream's files are removed", 20)
+        await until_async(lambda: not segment_files(follower), "the stream's files are removed", 20)
 
 
 @_needs_proc
@@ -372,7 +373,7 @@ async def test_a_full_disk_refuses_publishes_and_serves_reads_and_purges(small_d
 
         assert (await _api(stream.client, f"STREAM.PURGE.{STREAM}"))["purged"] == len(stream.expected)
         stream.expected.clear()
-        await until(
+        await until_async(
             lambda: shutil.disk_usage(small_disk).free > 12 * MIB and _is_healthy(server), "the purge frees space"
         )
         await stream.publish(noise.randbytes(32 << 10) for _ in range(100))
@@ -407,7 +408,7 @@ async def test_lagging_server_reports_healthy_only_after_catching_up() -> None:
         follower.stop()
         await stream.fill(30_000, 128)
         follower.start()
-        await until(lambda: fetch_page(follower, "healthz")[0] == 200, "the follower is healthy")
+        await until_async(lambda: fetch_page(follower, "healthz")[0] == 200, "the follower is healthy")
         assert fetch_page(follower, "jsz")[1]["messages"] == 30_000
 
 
@@ -422,5 +423,5 @@ async def test_follower_at_its_storage_limit_stops_growing_and_is_unhealthy() ->
         follower = stream.servers["n3"]
         for _ in range(100):
             await stream.fill(10, 10_000)
-        await until(lambda: fetch_page(follower, "healthz")[0] == 503, "the follower is unhealthy")
+        await until_async(lambda: fetch_page(follower, "healthz")[0] == 503, "the follower is unhealthy")
         assert MIB < fetch_page(follower, "jsz")[1]["storage"] < 3 * MIB

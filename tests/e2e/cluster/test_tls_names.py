@@ -17,7 +17,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from refjs.testing.cluster import free_ports
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 from tests.support.certificates import Authority
-from tests.support.cluster_load import until
+from tests.support.waiting import until_async
 
 Kind = type[RefjsServer] | type[RealServer]
 
@@ -63,14 +63,16 @@ def test_discovered_servers_are_verified_against_the_seed_host_name(kind: Kind, 
     tls = _tls(authority, "member", SEED_NAME)
     with ExitStack() as stack:
         servers = _start(stack, kind, [tls] * 3, f'leafnodes {{ listen: "127.0.0.1:-1", {tls} }}')
-        asyncio.run(until(lambda: all(len(_peers(each)) == 2 for each in servers), "a full mesh"))
+        asyncio.run(until_async(lambda: all(len(_peers(each)) == 2 for each in servers), "a full mesh"))
         port = servers[0].log.partition("leafnode connections on 127.0.0.1:")[2].split()[0]
         remote = f'{{ url: "tls://localhost:{port}", tls {{ ca_file: "{authority.ca_file}" }} }}'
         config = f'leafnodes {{ reconnect: "50ms", remotes: [{remote}] }}'
         stack.enter_context(kind(config=config, jetstream=False))
-        asyncio.run(until(lambda: bool(_page(servers[0], "leafz", "leafs")), "the first hub server"))
+        asyncio.run(until_async(lambda: bool(_page(servers[0], "leafz", "leafs")), "the first hub server"))
         servers[0].stop()
-        asyncio.run(until(lambda: any(_page(each, "leafz", "leafs") for each in servers[1:]), "another hub server"))
+        asyncio.run(
+            until_async(lambda: any(_page(each, "leafz", "leafs") for each in servers[1:]), "another hub server")
+        )
 
 
 @pytest.mark.req("CFG-CLS-002")
@@ -82,7 +84,7 @@ def test_discovered_server_certificate_needs_the_seed_name_or_its_ip(tmp_path: P
     blocks = [_tls(authority, f"n{number}", name) for number, name in enumerate([SEED_NAME, address, address])]
     with ExitStack() as stack:
         servers = _start(stack, RefjsServer, blocks)
-        asyncio.run(until(lambda: all(len(_peers(each)) == 2 for each in servers), "a full mesh"))
+        asyncio.run(until_async(lambda: all(len(_peers(each)) == 2 for each in servers), "a full mesh"))
     with ExitStack() as stack:
         servers = _start(stack, RefjsServer, [blocks[0], *[_tls(authority, "other", other)] * 2])
         assert all(each.wait_for_log("failed to verify certificate") for each in servers[1:])

@@ -30,9 +30,10 @@ from refjs.testing.peer import RefjsServer, ServerProcess
 from refjs.types.profile import DEFAULT
 from tests.stores import samples
 from tests.stores.samples import unpacked
-from tests.support.cluster_load import STREAM, TIMEOUT, Publisher, connect, create_stream, read_all, until
+from tests.support.cluster_load import STREAM, TIMEOUT, Publisher, connect, create_stream, read_all
 from tests.support.released_refjs import MixedCluster, check_out
 from tests.support.store_files import files_with, read_files
+from tests.support.waiting import until_async
 
 MANY: Final = FEW + 50
 """A number of messages that a server removes in several log entries."""
@@ -229,7 +230,7 @@ async def _replace_each(cluster: MixedCluster, steps: Sequence[tuple[str, Path |
             for stream in streams:
                 await stream.outrun()
             await asyncio.to_thread(cluster.start, name, package)
-            await until(partial(_is_healthy, cluster.servers[name]), f"{name} is healthy")
+            await until_async(partial(_is_healthy, cluster.servers[name]), f"{name} is healthy")
             other = "n1" if name == "n3" else "n3"
             for stream in streams:
                 await stream.check(name)
@@ -299,7 +300,7 @@ def test_mixed_0_3_0_cluster_catches_up_on_secure_deletes(tmp_path: Path, compre
                 await secrets.churn(leader, 10 if wipes else RETAINED + 1)
                 await publisher.more()
                 await asyncio.to_thread(cluster.start, follower, package)
-                await until(partial(_is_healthy, cluster.servers[follower]), f"{follower} is healthy")
+                await until_async(partial(_is_healthy, cluster.servers[follower]), f"{follower} is healthy")
                 # Version 0.3.0 reports healthy before it has caught up, but it cannot lead until then.
                 await _lead(admin, STREAM, follower)
                 await secrets.check(follower)
@@ -415,7 +416,7 @@ def test_upgraded_server_keeps_its_routes_to_servers_of_0_2_0(tmp_path: Path) ->
     account = "accounts {A {users: [{user: a}], jetstream {max_file: 1G}}}\nno_auth_user: a"
     config = account + '\nleafnodes {listen: "127.0.0.1:-1"}'
     with MixedCluster(tmp_path, check_out("0.2.0", tmp_path / "old"), config) as cluster:
-        asyncio.run(until(lambda: all(map(_is_healthy, cluster.servers.values())), "the cluster is healthy"))
+        asyncio.run(until_async(lambda: all(map(_is_healthy, cluster.servers.values())), "the cluster is healthy"))
         cluster.stop("n1")
         cluster.start("n1", None)
         [port] = re.findall(r"leafnode connections on \S+:(\d+)", cluster.servers["n1"].log)
@@ -437,7 +438,7 @@ def test_route_to_a_server_of_0_1_0_is_refused_without_a_crash(tmp_path: Path) -
         await stream.churn("n3")
         cluster.stop("n1")
         cluster.start("n1", None)
-        await until(lambda: all(refusal in each.log for each in cluster.servers.values()), "every server logs it")
+        await until_async(lambda: all(refusal in each.log for each in cluster.servers.values()), "every server logs it")
         await stream.churn("n3")
         assert not _is_healthy(cluster.servers["n1"])
         for name in ("n2", "n3"):

@@ -11,7 +11,7 @@ import pytest
 
 from refjs.testing.cluster import ClusterProcesses
 from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
-from tests.support.cluster_load import until
+from tests.support.waiting import until_async
 
 Kind = type[RefjsServer] | type[RealServer]
 
@@ -32,15 +32,15 @@ def test_leaf_fails_over_to_a_hub_server_that_joined_later(hub_kind: Kind, leaf_
     with ClusterProcesses(hub_kind, 2, jetstream=False, config=listening) as cluster:
         first, second = cluster.servers.values()
         second.stop()
-        asyncio.run(until(lambda: len(_told(first)) == 1, "the end of the second server"))
+        asyncio.run(until_async(lambda: len(_told(first)) == 1, "the end of the second server"))
         remote = f'leafnodes {{ reconnect: "100ms", remotes: [{{ url: "leaf://{_told(first)[0]}" }}] }}'
         with leaf_kind(config=remote, jetstream=False) as leaf:
             assert leaf.wait_for_log("Leafnode connection created")
             second.start()
-            asyncio.run(until(lambda: len(_told(first)) == len(cluster.servers), "the second server"))
+            asyncio.run(until_async(lambda: len(_told(first)) == len(cluster.servers), "the second server"))
             first.stop()
             created = "Leafnode connection created"
-            asyncio.run(until(lambda: leaf.log.count(created) == len(cluster.servers), "the other hub"))
+            asyncio.run(until_async(lambda: leaf.log.count(created) == len(cluster.servers), "the other hub"))
 
 
 def _told(hub: ServerProcess) -> list[str]:

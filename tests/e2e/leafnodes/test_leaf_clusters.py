@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import json
 import socket
-import time
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
@@ -19,9 +18,10 @@ from nats.aio.msg import Msg
 from nats.errors import Error
 
 from refjs.testing.peer import RealServer, RefjsServer
-from tests.support.cluster_load import connect, until
+from tests.support.cluster_load import connect
 from tests.support.leaf_sites import Site
 from tests.support.leafnode_sides import RefjsSide
+from tests.support.waiting import until_async
 
 KINDS: Final = {"refjs": RefjsServer, "nats": RealServer}
 SECONDS: Final = 120.0
@@ -39,24 +39,23 @@ def _layouts() -> list[Any]:
     return found
 
 
-async def eventually(condition: Callable[[], Awaitable[bool]], what: str) -> None:
+async def retry_until(condition: Callable[[], Awaitable[bool]], what: str) -> None:
     """Repeat ``condition`` until it is true. A request may fail while leaders or connections change."""
-    deadline = time.monotonic() + SECONDS
-    while True:
+
+    async def holds() -> bool:
         try:
-            if await condition():
-                return
+            return await condition()
         except Error:
-            pass
-        assert time.monotonic() < deadline, f"not within {SECONDS} s: {what}"
-        await asyncio.sleep(0.1)
+            return False
+
+    await until_async(holds, what, SECONDS)
 
 
 @asynccontextmanager
 async def clients_of(hub: Site, leaf: Site) -> AsyncIterator[list[Client]]:
     """Wait for all connections between the running servers, and connect one client to each. The hub's come first."""
-    await until(lambda: hub.is_connected() and leaf.is_connected(), "all routes", SECONDS)
-    await until(lambda: set(leaf.links()) == {1} and sum(hub.links()) == len(leaf.links()), "all links", SECONDS)
+    await until_async(lambda: hub.is_connected() and leaf.is_connected(), "all routes", SECONDS)
+    await until_async(lambda: set(leaf.links()) == {1} and sum(hub.links()) == len(leaf.links()), "all links", SECONDS)
     clients = [await connect([server.url]) for server in (*hub.servers, *leaf.servers) if server.running]
     try:
         yield clients
@@ -90,11 +89,11 @@ async def check_delivery(clients: list[Client]) -> None:
         await asyncio.sleep(0.5)
         return all(received[key] for key in product(receivers, marks))
 
-    await eventually(reaches_all, "all interest is known")
+    await retry_until(reaches_all, "all interest is known")
     bodies = [(client, b"%d %d" % (index, n)) for index, client in enumerate(clients) for n in range(MESSAGES)]
     for client, body in bodies:
         await client.publish(f"{prefix}.x", body)
-    await eventually(reaches_all, "all messages have arrived")
+    await retry_until(reaches_all, "all messages have arrived")
     assert all(received[name, body] for name in receivers for _, body in bodies)
     assert [key for key, times in received.items() if times > 1] == []
 
@@ -109,7 +108,7 @@ async def api(client: Client, site: Site, endpoint: str, **body: object) -> dict
         answer.update(json.loads(reply.data))
         return "error" not in answer
 
-    await eventually(succeeds, f"{endpoint} in {site.name}")
+    await retry_until(succeeds, f"{endpoint} in {site.name}")
     return answer
 
 
@@ -135,7 +134,7 @@ async def check_streams(clients: list[Client], site: Site, other: Site) -> None:
             async def is_stored(client: Client = client, subject: str = subject) -> bool:
                 return b'"seq"' in (await client.request(subject, b"first", timeout=3)).data
 
-            await eventually(is_stored, f"a publish to {subject}")
+            await retry_until(is_stored, f"a publish to {subject}")
         before[name] = (await api(clients[0], site, f"STREAM.INFO.{name}"))["state"]["last_seq"]
         acks = [await client.request(subject, b"x", timeout=SECONDS) for client in clients * MESSAGES]
         assert [json.loads(ack.data)["seq"] - before[name] for ack in acks] == list(range(1, len(acks) + 1))
@@ -148,7 +147,7 @@ async def check_streams(clients: list[Client], site: Site, other: Site) -> None:
         async def is_complete(copy: str = copy) -> bool:
             return bool((await api(clients[0], other, f"STREAM.INFO.{copy}"))["state"]["messages"] == total)
 
-        await eventually(is_complete, f"{total} messages in the {copy} in {other.name}")
+        await retry_until(is_complete, f"{total} messages in the {copy} in {other.name}")
 
 
 async def check_reading(client: Client, site: Site, total: int) -> None:
@@ -184,7 +183,7 @@ def test_every_message_arrives_once(hub_kind: str, hubs: int, leaf_kind: str, le
             await create_streams(clients[0], leaf, hub)
         await check_all(hub, leaf)
         leaf.servers[-1].restart()
-        await until(lambda: set(leaf.links()) == {1}, "the restarted server has discovered the hub", SECONDS)
+        await until_async(lambda: set(leaf.links()) == {1}, "the restarted server has discovered the hub", SECONDS)
         hub.servers[0].stop()
         if hubs > 1:
             await check_all(hub, leaf)  # The first leaf server has moved to another hub server.

@@ -11,7 +11,8 @@ import pytest
 from nats.aio.client import Client
 
 from tests.e2e.leafnodes.test_leafnodes import KINDS, Pair, opened
-from tests.support.leafnode_sides import SECONDS, asked, connected, until
+from tests.support.leafnode_sides import SECONDS, asked, connected
+from tests.support.waiting import until_async
 
 TIMEOUT = 4 * SECONDS
 
@@ -42,7 +43,7 @@ async def copied(client: Client, name: str, count: int) -> list[tuple[int | None
         state = (await api(client, f"STREAM.INFO.{name}"))["state"]
         return bool(state["messages"] == count)
 
-    await until(is_complete)
+    await until_async(is_complete, seconds=30)
     js = client.jetstream()
     state = (await api(client, f"STREAM.INFO.{name}"))["state"]
     messages = [await js.get_msg(name, seq) for seq in range(state["first_seq"], state["last_seq"] + 1)]

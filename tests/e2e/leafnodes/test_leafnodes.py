@@ -21,7 +21,8 @@ from refjs.account.claims.jwt import decode_part
 from refjs.testing.identities import user_key
 from tests.e2e.test_operator_mode import Realm
 from tests.support.certificates import Authority
-from tests.support.leafnode_sides import SECONDS, Kind, RealSide, RefjsSide, Side, answer, asked, connected, until
+from tests.support.leafnode_sides import SECONDS, Kind, RealSide, RefjsSide, Side, answer, asked, connected
+from tests.support.waiting import until_async
 from tests.unit.broker.test_callout import ISSUER, response, user_of
 
 HUB = """
@@ -130,7 +131,7 @@ async def stored(client: Client, subject: str, body: bytes) -> bytes:
             return False
         return True
 
-    await until(publish)
+    await until_async(publish, seconds=30)
     return got[0]
 
 

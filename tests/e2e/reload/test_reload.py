@@ -9,7 +9,7 @@ import signal
 import socket
 import time
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
@@ -21,6 +21,7 @@ from refjs.testing.peer import RealServer, RefjsServer, ServerProcess
 from tests.e2e.conftest import KINDS
 from tests.released_server import followed
 from tests.support.certificates import Authority
+from tests.support.waiting import until
 
 Kind = type[RefjsServer] | type[RealServer]
 DONE = re.compile(r"Reloaded server configuration|Failed to reload server configuration")
@@ -217,18 +218,11 @@ def test_servers_stay_clustered_after_a_route_password_reload(kind: Kind) -> Non
         kind("-m", "-1", config=before, jetstream=False) as one,
         kind("-m", "-1", config=visitor, jetstream=False) as two,
     ):
-        _until(lambda: f":{one.port}".encode() in exchange(two, b""))
+        until(lambda: f":{one.port}".encode() in exchange(two, b""))
         reload(one, one.home / "server.conf", before.replace("old", "new").replace("false", "true"))
         reload(two, two.home / "server.conf", visitor.replace("old", "new"))
-        _until(lambda: _others(two) == {"n1"})
+        until(lambda: _others(two) == {"n1"})
         assert f":{one.port}".encode() not in exchange(two, b""), "it is not advertised any more"
-
-
-def _until(reached: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + 30
-    while not reached():
-        assert time.monotonic() < deadline
-        time.sleep(0.01)
 
 
 def _others(server: ServerProcess) -> set[str]:

@@ -8,7 +8,6 @@ import socket
 import subprocess
 import sys
 import time
-from collections.abc import Callable
 from contextlib import closing
 from pathlib import Path
 
@@ -20,14 +19,7 @@ from refjs.types.units import MILLISECOND
 from sim.clients.real_time import Live
 from sim.real.processes import RealHost, Supervisor
 from sim.world.world import World
-
-
-def eventually(holds: Callable[[], object], step: Callable[[float], None] = time.sleep) -> None:
-    """Wait until a condition holds."""
-    deadline = time.monotonic() + 120
-    while not holds():
-        assert time.monotonic() < deadline
-        step(0.005)
+from tests.support.waiting import until
 
 
 def is_running(pid: int) -> bool:
@@ -49,15 +41,15 @@ def test_route_proxy_holds_traffic_on_the_dialers_link() -> None:
         relay.add("n2", port)
         dialer = Connection(poller, (LOOPBACK, relay.ports["n1"]), lambda _data: None)
         dialer.send(b'INFO {"server_')
-        eventually(lambda: at_server, poller.poll)
+        until(lambda: at_server, sleep=poller.poll, seconds=120)
         dialer.send(b'name":"n2"}')
         dialer.close()
-        eventually(lambda: len(held.get(("n2", "n1"), ())) == 2, poller.poll)
+        until(lambda: len(held.get(("n2", "n1"), ())) == 2, sleep=poller.poll, seconds=120)
         assert at_server == [b'INFO {"server_']
 
         for deliver in held["n2", "n1"]:
             deliver()
-        eventually(lambda: at_server[-1] == b"", poller.poll)
+        until(lambda: at_server[-1] == b"", sleep=poller.poll, seconds=120)
 
     assert b"".join(at_server) == b'INFO {"server_name":"n2"}'
 
@@ -70,7 +62,7 @@ def test_a_connection_sends_all_its_data_before_it_closes() -> None:
         sender = Connection(poller, (LOOPBACK, port), lambda _data: None)
         sender.send(bytes(8_000_000))
         sender.close()
-        eventually(lambda: received[-1:] == [b""], poller.poll)
+        until(lambda: received[-1:] == [b""], sleep=poller.poll, seconds=120)
 
     assert sum(map(len, received)) == 8_000_000
 
@@ -95,11 +87,11 @@ class TestProcesses:
         with closing(Supervisor()) as supervisor:
             host = RealHost(supervisor, "n1", tmp_path, ["sh", "-c", "sleep 300 & echo $!; wait"], str)
             host.start()
-            eventually(lambda: host.log.read_text().endswith("\n"))
+            until(lambda: host.log.read_text().endswith("\n"), seconds=120)
             host.pause()
             assert is_running(int(host.log.read_text()))
 
-        eventually(lambda: not is_running(int(host.log.read_text())))
+        until(lambda: not is_running(int(host.log.read_text())), seconds=120)
 
     def test_the_port_of_a_stopped_server_stays_reserved(self) -> None:
         """A server can listen on its port, and an unrelated socket cannot take the port."""
@@ -119,10 +111,10 @@ class TestProcesses:
         words = ["sim", "run", "leader_crash", "--start", start, "--keep", str(tmp_path)]
         with subprocess.Popen([sys.executable, "-c", program, *words], stderr=subprocess.PIPE) as command:
             try:
-                eventually(lambda: sum(path.stat().st_size > 0 for path in tmp_path.glob("*.pid")) == 3)
+                until(lambda: sum(path.stat().st_size > 0 for path in tmp_path.glob("*.pid")) == 3, seconds=120)
             finally:
                 os.kill(command.pid, number)
             assert b"Traceback" not in command.communicate()[1]
 
         assert command.returncode == code
-        eventually(lambda: not any(is_running(int(path.read_text())) for path in tmp_path.glob("*.pid")))
+        until(lambda: not any(is_running(int(path.read_text())) for path in tmp_path.glob("*.pid")), seconds=120)

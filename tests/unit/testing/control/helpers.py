@@ -14,6 +14,7 @@ from nats.aio.client import Client
 from nats.aio.msg import Msg
 
 from refjs.control import AsyncControl
+from tests.support.waiting import until_async
 
 _P = ParamSpec("_P")
 PATIENCE: Final = 20
@@ -36,12 +37,6 @@ def coroutine(test: Callable[_P, Coroutine[Any, Any, None]]) -> Callable[_P, Non
 
     assert not inspect.iscoroutinefunction(run)
     return run
-
-
-async def until(condition: Callable[[], object]) -> None:
-    async with asyncio.timeout(PATIENCE):
-        while not condition():  # noqa: ASYNC110
-            await asyncio.sleep(0.002)
 
 
 async def _ignore(_error: Exception) -> None:
@@ -76,7 +71,7 @@ class Shop:
         """Publish in the background, and return after the message has been written to the client's buffer."""
         task = asyncio.create_task(self.order())
         sent = self.nc.stats["out_msgs"]
-        await until(lambda: self.nc.stats["out_msgs"] > sent)
+        await until_async(lambda: self.nc.stats["out_msgs"] > sent, seconds=PATIENCE)
         return task
 
     async def count(self) -> int:

@@ -13,7 +13,8 @@ from refjs.control.operations import ACTIONS, OPERATIONS
 from refjs.control.rules import Action
 from refjs.control.traffic import from_client
 from tests.support.manual import sections
-from tests.unit.testing.control.helpers import Shop, coroutine, until
+from tests.support.waiting import until_async
+from tests.unit.testing.control.helpers import Shop, coroutine
 
 pytestmark = pytest.mark.refjs(frozen=True, seed=1)
 cluster = pytest.mark.refjs(size=3)
@@ -185,7 +186,7 @@ async def test_fault_without_a_pub_ack_stores_the_message_by_its_action(
         assert await is_pending(server, order, "10s")
         order.cancel()
         if action != "lose_reply":
-            await until(lambda: shop.nc.is_closed)
+            await until_async(lambda: shop.nc.is_closed, seconds=20)
         assert await (await Shop.at(server.url)).order() == stored + 1
 
 
@@ -203,7 +204,7 @@ async def test_only_a_power_failure_loses_unsynced_data(
         await server.advance("2m")
         await shop.order()
         assert (await shop.control(fault, duration="5s"))["id"] == 1  # The reply precedes the disconnect.
-        await until(lambda: shop.nc.is_closed)
+        await until_async(lambda: shop.nc.is_closed, seconds=20)
         assert (await server.advance("4s"), await server.status())[1]["members"][0]["state"] == "down"
         await server.advance("1s")
         assert await (await Shop.at(server.url)).count() == kept
@@ -259,7 +260,7 @@ async def test_a_slow_disk_delays_acks(refjs_hub: Control, options: dict[str, An
         shop = await Shop.open(server)
         await server.slow_disk("all", **slowness)
         order = await shop.start_order()
-        await until(lambda: not shop.nc.pending_data_size)
+        await until_async(lambda: not shop.nc.pending_data_size, seconds=20)
         assert await is_pending(server, order, "999ms")
         await server.advance("2s")
         assert await order == 1

@@ -14,7 +14,8 @@ import pytest
 from refjs.control import AsyncControl, Control, ControlError, hub
 from refjs.control.disk import VolatileDisk
 from refjs.control.sandbox import Sandbox
-from tests.unit.testing.control.helpers import PATIENCE, Shop, coroutine, until
+from tests.support.waiting import until_async
+from tests.unit.testing.control.helpers import PATIENCE, Shop, coroutine
 
 pytestmark = pytest.mark.refjs(frozen=True)
 
@@ -30,7 +31,7 @@ async def test_servers_are_isolated(refjs_async: AsyncControl) -> None:
     await other.advance("1h")
     assert (await shop.count(), await neighbour.count(), await refjs_async.now()) == (1, 0, before)
     assert (await neighbour.control("delete"))["server"] == other.id
-    await until(lambda: neighbour.nc.is_closed)
+    await until_async(lambda: neighbour.nc.is_closed, seconds=20)
     for url in (other.url, other.http_url):
         with pytest.raises(ConnectionRefusedError):
             socket.create_connection(("127.0.0.1", urlsplit(url).port or 0))
@@ -73,7 +74,7 @@ async def test_reset_empties_the_server(refjs_async: AsyncControl) -> None:
     """A reset answers its caller, disconnects it, and can set the clock back."""
     shop = await Shop.open(refjs_async)
     assert (await shop.control("reset", start="2001-01-01T00:00:00Z", frozen=True))["now"] == "2001-01-01T00:00:00Z"
-    await until(lambda: shop.nc.is_closed)
+    await until_async(lambda: shop.nc.is_closed, seconds=20)
     assert await (await Shop.at(refjs_async.url)).js.streams_info() == []
     with urlopen(f"{refjs_async.http_url}/varz") as page:  # noqa: ASYNC210
         assert b'"now": "2001-01-01T00:00:00Z"' in page.read()

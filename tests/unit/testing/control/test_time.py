@@ -13,7 +13,8 @@ from nats.aio.msg import Msg
 from refjs.control import AsyncControl, Control, ControlError, LocalHub, reactions
 from refjs.server.options import Limits, ServerOptions
 from refjs.types.units import MILLISECOND
-from tests.unit.testing.control.helpers import PATIENCE, Shop, coroutine, until
+from tests.support.waiting import until_async
+from tests.unit.testing.control.helpers import PATIENCE, Shop, coroutine
 
 pytestmark = pytest.mark.refjs(frozen=True, start="2030-01-01T00:00:00Z")
 START = datetime(2030, 1, 1, tzinfo=UTC)
@@ -109,7 +110,7 @@ async def test_frozen_clock_stops_ack_waits_but_not_pull_expiry_or_heartbeats(re
     assert ((await beats.next_msg(PATIENCE)).headers or {})["Status"] == "100"
     assert (await refjs_async.now(), shop.seen) == (START, [1])
     await refjs_async.unfreeze()
-    await until(lambda: shop.seen == [1, 1])
+    await until_async(lambda: shop.seen == [1, 1], seconds=20)
 
 
 @coroutine

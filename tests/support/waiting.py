@@ -1,0 +1,52 @@
+"""Polls a condition in real time, for tests of sockets and processes."""
+
+from __future__ import annotations
+
+import asyncio
+import inspect
+import time
+from collections.abc import Callable, Iterator
+from typing import Final, TypeVar
+
+T = TypeVar("T")
+
+_FIRST_PAUSE: Final = 0.002
+_LONGEST_PAUSE: Final = 0.05
+
+
+def _pauses(seconds: float) -> Iterator[float]:
+    """Yield growing pauses until ``seconds`` have passed."""
+    deadline, pause = time.monotonic() + seconds, _FIRST_PAUSE
+    while time.monotonic() < deadline:
+        yield pause
+        pause = min(1.5 * pause, _LONGEST_PAUSE)
+
+
+def eventually(
+    get: Callable[[], T],
+    wanted: Callable[[T], object] = bool,
+    seconds: float = 40.0,
+    *,
+    sleep: Callable[[float], object] = time.sleep,
+) -> T:
+    """Call ``get`` until its result satisfies ``wanted`` or ``seconds`` have passed, and return the last result."""
+    pauses = _pauses(seconds)
+    while not wanted(value := get()) and (pause := next(pauses, 0)):
+        sleep(pause)
+    return value
+
+
+def until(
+    holds: Callable[[], object], what: str = "", seconds: float = 30.0, *, sleep: Callable[[float], object] = time.sleep
+) -> None:
+    """Wait for a condition, and fail if it does not hold in time. ``what`` describes the condition."""
+    assert eventually(holds, seconds=seconds, sleep=sleep), f"not within {seconds} s: {what}"
+
+
+async def until_async(holds: Callable[[], object], what: str = "", seconds: float = 60.0) -> None:
+    """Do the same as ``until`` in an event loop. ``holds`` may be a coroutine function."""
+    pauses = _pauses(seconds)
+    while not (await value if inspect.isawaitable(value := holds()) else value):
+        pause = next(pauses, 0)
+        assert pause, f"not within {seconds} s: {what}"
+        await asyncio.sleep(pause)
