@@ -138,7 +138,7 @@ def impersonal(answer: bytes) -> str:
     "STR-PRG-008", "STR-MGET-003", "STR-MDEL-002", "STR-MDEL-003", "CON-API-009", "CON-API-010", "CON-API-012",
     "CON-API-013", "STR-CLU-001", "CON-CFG-036", "ERR-10010", "ERR-10026", "ERR-10058", "ERR-10109",
 )  # fmt: skip
-def test_the_whole_api(servers: Servers) -> None:
+def test_every_api_endpoint_response_and_count_matches_nats_server(servers: Servers) -> None:
     """Step by step both servers send the same answer, and at the end they have counted the same requests and errors."""
     # A nats-server cluster lists no consumers for a missing stream instead of failing (docs/reference/divergences.md).
     steps = [step for step in STEPS if servers.layout.hubs == 1 or step[0] != "CONSUMER.LIST.X"]

@@ -132,7 +132,7 @@ async def _play(server: Deployment) -> Seen:
 
 @pytest.mark.req("PRO-TRC-001", "CFG-TOP-006")
 @pytest.mark.layouts(ci="cluster-callout")
-def test_both_servers_trace_alike(servers: Servers) -> None:
+def test_message_traces_match_nats_server(servers: Servers) -> None:
     """A trace shows the publisher, mappings, and each account, stream and subscriber reached, or why none was."""
     with servers.pair(CONFIG) as pair:
         there, here = (asyncio.run(_play(each)) for each in pair)

@@ -43,7 +43,9 @@ ENDS = [
 
 
 @pytest.mark.parametrize(("kind", "end"), ENDS)
-def test_streams_and_consumers_survive(kind: Kind, end: Callable[[ServerProcess], int | None], tmp_path: Path) -> None:
+def test_file_streams_and_durable_consumers_survive_a_restart(
+    kind: Kind, end: Callable[[ServerProcess], int | None], tmp_path: Path
+) -> None:
     """File streams keep their configuration, messages and sequences, and a durable consumer keeps its position."""
 
     async def before(_client: Client, js: JetStreamContext) -> None:
@@ -75,7 +77,7 @@ def test_streams_and_consumers_survive(kind: Kind, end: Callable[[ServerProcess]
 
 
 @pytest.mark.parametrize("kind", KINDS)
-def test_memory_streams_do_not_survive(kind: Kind) -> None:
+def test_memory_streams_do_not_survive_a_restart(kind: Kind) -> None:
     """A memory stream and its messages are gone after a restart."""
 
     async def before(_client: Client, js: JetStreamContext) -> None:

@@ -115,7 +115,7 @@ _STREAM_SCENE = [
 
 
 @pytest.mark.req("PRO-ACC-001", "PRO-ACC-002", "PRO-ACC-011", "CFG-TOP-006")
-def test_imported_streams(servers: Servers) -> None:
+def test_exported_messages_reach_only_importing_accounts(servers: Servers) -> None:
     """Exported messages reach only the accounts that import them, under the subjects that those accounts chose."""
     ours, theirs = play_both(servers, _STREAMS, _STREAM_SCENE)
 
@@ -181,7 +181,7 @@ _LISTEN = ["a: SUB svc.> 1", "a: SUB rr.> 2", "b: SUB _I.> 1", "c: SUB _I.> 1", 
 
 
 @pytest.mark.req("PRO-ACC-003")
-def test_requests_and_answers(servers: Servers) -> None:
+def test_service_import_delivers_the_request_and_only_the_first_response(servers: Servers) -> None:
     """A request reaches the service with the requester's details. Only the first response reaches the inbox."""
     scene = [
         *_LISTEN,
@@ -215,7 +215,7 @@ def test_requests_and_answers(servers: Servers) -> None:
 
 
 @pytest.mark.req("PRO-ACC-003")
-def test_streams_of_answers(servers: Servers) -> None:
+def test_streamed_responses_are_delivered_until_an_empty_one(servers: Servers) -> None:
     """Responses are delivered until an empty one arrives. A reply to a response is also routed back."""
     scene = [
         "b: SUB _I.> 1",
@@ -267,7 +267,7 @@ def test_response_after_the_response_threshold_is_dropped(servers: Servers) -> N
 
 
 @pytest.mark.req("PRO-ACC-003", "PRO-ACC-012")
-def test_chains_of_imports(servers: Servers) -> None:
+def test_request_and_response_pass_through_chained_service_imports(servers: Servers) -> None:
     """A request passes through a chain of service imports, and the response returns the same way."""
     scene = [
         *_LISTEN,
@@ -316,7 +316,7 @@ _SYSTEM = SecurityConfig(
 
 
 @pytest.mark.req("PRO-ACC-003", "PRO-ACC-007")
-def test_what_the_system_account_shares(servers: Servers) -> None:
+def test_system_account_imports_carry_system_requests_and_events(servers: Servers) -> None:
     """An account that imports from the system account can send system requests and receives system events."""
     scene = [
         "s: SUB $SYS.REQ.> 1",
@@ -370,7 +370,7 @@ _TRACES = (
 @pytest.mark.req("EVT-SYS-008")
 # For leaf nodes, see docs/reference/divergences.md.
 @pytest.mark.layouts("standalone", "cluster", "operator", "callout")
-def test_latency_metrics(servers: Servers) -> None:
+def test_latency_metric_reports_the_latency_or_the_failure(servers: Servers) -> None:
     """A metric reports the latency of a service, or the reason why it could not be measured."""
     scene = [
         "a: SUB metric 1",
@@ -428,7 +428,7 @@ _JETSTREAM = SecurityConfig(
 
 
 @pytest.mark.req("PRO-ACC-004")
-def test_jetstream_of_another_account(servers: Servers) -> None:
+def test_exported_jetstream_api_serves_clients_of_another_account(servers: Servers) -> None:
     """A client can publish to, read and acknowledge the streams of another account through its exports."""
     consumer = '"stream_name":"S","config":{"ack_policy":"explicit"'
     scene = [
@@ -477,7 +477,7 @@ _BORROWED = SecurityConfig(
 
 
 @pytest.mark.req("PRO-ACC-004", "STR-API-012")
-def test_jetstream_in_place_of_ones_own(servers: Servers) -> None:
+def test_imported_jetstream_api_responds_with_or_without_local_jetstream(servers: Servers) -> None:
     """An account without JetStream gets responses only from an imported JetStream API. With its own, both respond."""
     scene = [
         *[f"{who}: SUB _I.{who}.> 1" for who in "abcde"],

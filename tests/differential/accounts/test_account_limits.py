@@ -102,14 +102,14 @@ def judge(servers: Servers, config: str, steps: list[Step]) -> None:
 @pytest.mark.req("ERR-10002", "ERR-10026", "ERR-10027", "ERR-10028", "ERR-10047", "ERR-10113", "ERR-10121", "ERR-10122")
 @pytest.mark.parametrize("limits", ACCOUNTS)
 @pytest.mark.long
-def test_limits_of_an_account(servers: Servers, limits: str) -> None:
+def test_exceeding_an_account_limit_gets_the_same_error(servers: Servers, limits: str) -> None:
     """A stream, consumer or message beyond an account's limit gets the same error, and changes nothing."""
     account = f"A {{ users: [{{user: a, password: p}}], jetstream: {{ {limits} }} }}"
     judge(servers, f"jetstream {{ store_dir: js }}\naccounts {{ {account} }}\nno_auth_user: a\n", ACCOUNTS[limits])
 
 
 @pytest.mark.req("ERR-10039", "STR-API-012")
-def test_an_account_without_jetstream(servers: Servers) -> None:
+def test_account_without_jetstream_has_every_request_rejected(servers: Servers) -> None:
     """If JetStream is not enabled for an account, every request is rejected with that reason."""
     config = "jetstream { store_dir: js }\naccounts { A { users: [{user: a, password: p}] } }\nno_auth_user: a\n"
     judge(servers, config, [stream("S"), consumer("C"), ("$JS.API.STREAM.NAMES", b"", b"")])
@@ -119,6 +119,6 @@ def test_an_account_without_jetstream(servers: Servers) -> None:
 @pytest.mark.parametrize(
     "limits", ["max_inflight_per_stream: 2", "max_inflight_total: 3", "max_msgs: 3", "max_msgs: -1, timeout: '0s'"]
 )
-def test_limits_of_batches(servers: Servers, limits: str) -> None:
+def test_batches_beyond_the_configured_limits_are_rejected(servers: Servers, limits: str) -> None:
     """Too many or too large batches are rejected at the configured limit. A limit of 0 or less is the default."""
     judge(servers, f"jetstream {{ store_dir: js\n limits {{ batch {{ {limits} }} }} }}\n", BATCHES)

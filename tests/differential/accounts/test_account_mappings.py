@@ -81,7 +81,7 @@ _SCENE = [
 
 @pytest.mark.req("PRO-ACC-005", "PRO-ACC-010", "CFG-TOP-007", "STR-TRF-002")
 @pytest.mark.layouts(*WITHOUT_JWTS)
-def test_mapped_messages(servers: Servers) -> None:
+def test_mappings_apply_to_plain_messages_requests_and_streams(servers: Servers) -> None:
     """Mappings apply in the same way to plain messages, requests and messages for streams."""
     ours, theirs = play_both(servers, _MAPPED, _SCENE)
 
@@ -90,7 +90,7 @@ def test_mapped_messages(servers: Servers) -> None:
 
 @pytest.mark.req("PRO-ACC-005", "PRO-PRM-001")
 @pytest.mark.layouts(*WITHOUT_JWTS)
-def test_permissions_see_the_mapped_subject(servers: Servers) -> None:
+def test_publish_permissions_apply_to_the_mapped_subject(servers: Servers) -> None:
     """A publisher needs permission for the mapped subject, and none for the original subject."""
     foo = Permissions(publish=SubjectRule(("foo",)))
     bar = Permissions(publish=SubjectRule(("bar",)))
@@ -102,7 +102,7 @@ def test_permissions_see_the_mapped_subject(servers: Servers) -> None:
 
 
 @pytest.mark.req("STR-API-019", "PRO-ACC-014")
-def test_domain(servers: Servers) -> None:
+def test_request_with_the_servers_domain_is_mapped_to_the_plain_api(servers: Servers) -> None:
     """Permissions, subscribers and JetStream all see a request with the server's domain as a plain API request."""
     plain = Permissions(publish=SubjectRule(("$JS.API.>",)))
     named = Permissions(publish=SubjectRule(("$JS.hub.API.>",)))

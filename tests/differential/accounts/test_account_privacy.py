@@ -37,7 +37,7 @@ _SHARED = SecurityConfig(
 
 @pytest.mark.req("PRO-ACC-003", "EVT-ADV-001", "EVT-SYS-008")
 @pytest.mark.layouts("standalone", "cluster", "operator", "callout")  # A leaf has no imports to share through.
-def test_who_asks_is_told_as_far_as_it_is_shared(servers: Servers) -> None:
+def test_exporter_sees_the_requesting_user_only_if_the_import_shares(servers: Servers) -> None:
     """Requests, API audits and latency metrics name the account. They name the user only if the import shares."""
     scene = [
         "a: SUB $JS.EVENT.> 1",

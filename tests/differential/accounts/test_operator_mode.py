@@ -26,7 +26,7 @@ ALL = [
 
 @pytest.mark.layouts("standalone", "cluster")
 @pytest.mark.parametrize("build", ALL)
-def test_the_real_server_believes_the_same(servers: Servers, build: Callable[[], Script]) -> None:
+def test_operator_mode_responses_and_logs_match_nats_server(servers: Servers, build: Callable[[], Script]) -> None:
     """With the same claims, the same clients get the same responses and the logs have the same lines."""
     ours, theirs = on_both(servers, lambda: _timely(build))
     assert ours.received == theirs.received

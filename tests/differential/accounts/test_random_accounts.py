@@ -37,7 +37,7 @@ _mappings = st.builds(
 )
 @pytest.mark.long
 @pytest.mark.layouts(alternate=True)
-def test_random_accounts(
+def test_delivery_with_random_exports_and_imports_matches_nats_server(
     servers: Servers,
     security: SecurityConfig,
     mappings: list[MappingConfig],

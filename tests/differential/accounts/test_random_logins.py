@@ -105,7 +105,7 @@ def steps(random: Random) -> tuple[Step, ...]:
 )
 @pytest.mark.layouts(alternate=True)
 @pytest.mark.parametrize("name", CONFIGS)
-def test_random_logins(servers: Servers, name: str) -> None:
+def test_random_connect_responses_and_logs_match_nats_server(servers: Servers, name: str) -> None:
     """For any CONNECT, both servers send the same response and write the same log lines."""
     config, security = CONFIGS[name]
     script = Script(name, config, options(security), steps(Random(name)), ())

@@ -98,7 +98,7 @@ def script(seed: int) -> Script:
 @pytest.mark.req("PRO-PRM-001", "PRO-PRM-002", "PRO-PRM-003", "PRO-PRM-004", "PRO-PRM-005", "PRO-PRM-006")
 @pytest.mark.layouts(alternate=True)
 @pytest.mark.parametrize("seed", range(8))
-def test_random_users_under_random_permissions(servers: Servers, seed: int) -> None:
+def test_random_permissions_are_enforced_like_nats_server(servers: Servers, seed: int) -> None:
     """For any permissions and operations, every client receives the same from both servers."""
     played = script(seed)
     ours, theirs = on_both(servers, lambda: played)

@@ -39,7 +39,7 @@ ALL = [
 
 @pytest.mark.peer
 @pytest.mark.parametrize("script", ALL)
-def test_the_real_server_treats_everybody_the_same(servers: Servers, script: Script) -> None:
+def test_authentication_and_authorization_match_nats_server(servers: Servers, script: Script) -> None:
     """With the same configuration, the same clients get the same responses and the logs have the same lines."""
     ours, theirs = on_both(servers, lambda: script)
     assert ours.received == theirs.received

@@ -59,7 +59,7 @@ async def _use(server: Deployment) -> list[object]:
 
 @pytest.mark.req("PRO-ACC-002", "PRO-ACC-003", "PRO-ACC-004", "PRO-ACC-005", "CFG-TOP-005", "CFG-TOP-006")
 @pytest.mark.layouts("standalone", "cluster", "operator", "callout", ci="cluster-operator-full")  # It needs metrics.
-def test_an_application_of_two_accounts(servers: Servers) -> None:
+def test_official_client_across_two_accounts_matches_nats_server(servers: Servers) -> None:
     """Services, events, JetStream, mappings and latency metrics across accounts work alike."""
     config = examples()["sharing"]
     with servers.pair(config) as (theirs, ours):

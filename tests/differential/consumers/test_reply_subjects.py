@@ -79,7 +79,9 @@ async def _scenario(server: Deployment) -> list[str]:
 @pytest.mark.parametrize(("flag", "domain", "place"), [(FLAG, "", "_"), (FLAG, "hub", "hub"), ("", "hub", "S")])
 @pytest.mark.long
 @pytest.mark.layouts("standalone", "cluster", "operator", "callout")
-def test_where_a_client_answers_is_told_alike(servers: Servers, flag: str, domain: str, place: str) -> None:
+def test_v2_ack_and_flow_control_subjects_match_nats_server(
+    servers: Servers, flag: str, domain: str, place: str
+) -> None:
     """Reply subjects are equal and work for pulls, pushes over an import, consumers without acks and flow control."""
     config = flag + SHARED + (f"jetstream {{ domain: {domain} }}\n" if domain else "")
     with servers.pair(config) as pair:

@@ -74,7 +74,7 @@ def copy_all(asked: Asked) -> None:
 
 
 @pytest.mark.req("CON-CFG-029", "CON-SRC-001", "CON-SRC-002", "CON-SRC-003", "CON-SRC-005")
-def test_consumers_that_copy(servers: Servers) -> None:
+def test_sourcing_consumer_responses_match_nats_server(servers: Servers) -> None:
     """Both servers respond alike to sourcing consumers, and a recreated stream gets a new identity on each."""
     with servers.pair(reuse=True) as pair, connected(pair) as both:
         asked = [Asked(server) for server in both]

@@ -18,7 +18,7 @@ from tests.differential.layouts.service_client import CALLOUT
 from tests.differential.monitoring import Json, comparable
 from tests.differential.system_client import SystemClient
 from tests.differential.test_monitoring import PAGES
-from tests.differential.test_system_requests import ABOUT_ACCOUNTS, CONFIG, OF_SERVER
+from tests.differential.test_system_request_responses_match_nats_server import ABOUT_ACCOUNTS, CONFIG, OF_SERVER
 
 pytestmark = pytest.mark.layouts("cluster", "operator", "callout", "leaf")
 
@@ -168,7 +168,7 @@ REQUESTS: Final = {
 
 
 @pytest.mark.parametrize("group", REQUESTS)
-def test_system_requests(servers: Servers, group: str) -> None:
+def test_system_request_responses_match_nats_server(servers: Servers, group: str) -> None:
     """The same servers respond to a system request, with the same fields and values."""
     user, requests = REQUESTS[group]
 
@@ -202,12 +202,12 @@ def _events(deployment: Deployment) -> Json:
         return {**events}
 
 
-def test_connection_events(servers: Servers) -> None:
+def test_connection_events_match_nats_server(servers: Servers) -> None:
     """A client that connects, disconnects or is rejected on any server causes the same events."""
     _compare(servers, _events)
 
 
-def test_monitoring_pages(servers: Servers) -> None:
+def test_monitoring_pages_match_nats_server(servers: Servers) -> None:
     """The pages of each server have the same fields and values."""
     unordered = "callback|sort=" + "|offset=1" * bool(servers.layout.leaves)  # Ties and leaf nodes have no order.
     paths = [path.replace("$G", "A") for path in PAGES if not re.search(unordered, path)]

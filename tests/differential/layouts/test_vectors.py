@@ -30,7 +30,9 @@ def _failures(deployment: Deployment, entry: corpus.Entry) -> list[Failure]:
 
 @pytest.mark.layouts("cluster", "replicated", "operator", "callout", "leaf")
 @pytest.mark.parametrize("entry", ENTRIES, ids=lambda entry: entry.path)
-def test_vector(servers: Servers, entry: corpus.Entry, record_property: Callable[[str, object], None]) -> None:
+def test_refjs_meets_every_vector_expectation_that_nats_server_meets(
+    servers: Servers, entry: corpus.Entry, record_property: Callable[[str, object], None]
+) -> None:
     """refjs meets every expectation of a vector that nats-server meets in the same layout."""
     release = followed().release
     if reason := corpus.reason_to_skip(

@@ -134,7 +134,9 @@ def play(server: Requester, config: dict[str, object], messages: list[Message]) 
 )  # fmt: skip
 @settings(max_examples=150, suppress_health_check=list(HealthCheck))
 @given(config=st.sampled_from(STREAMS), messages=st.lists(st.one_of(whole_batches(), st.lists(MESSAGES)), max_size=4))
-def test_any_batches(pair: Pair, config: dict[str, object], messages: list[list[Message]]) -> None:
+def test_random_atomic_batches_match_nats_server(
+    pair: Pair, config: dict[str, object], messages: list[list[Message]]
+) -> None:
     """For any mix of batched and plain messages, both servers give the same responses and store the same data."""
     flat = [message for part in messages for message in part]
     there, here = (play(server, config, flat) for server in pair)
@@ -143,7 +145,7 @@ def test_any_batches(pair: Pair, config: dict[str, object], messages: list[list[
 
 @pytest.mark.req("STR-BAT-005")
 @pytest.mark.parametrize("end", ["1", "eob"])
-def test_the_length_is_asked_once(pair: Pair, end: str) -> None:
+def test_max_msg_size_is_checked_on_arrival_and_not_at_commit(pair: Pair, end: str) -> None:
     """A message that fitted on arrival is stored, even after an update or with the header that a commit adds."""
     config = {"name": "L", "subjects": ["l.>"], "storage": "memory", "allow_atomic": True, "max_msg_size": 300}
     seen: list[list[object]] = []
@@ -180,7 +182,7 @@ def test_every_batch_sequence_and_commit_value_matches_nats_server(small: Pair, 
 
 
 @pytest.mark.req("STR-BAT-004", "ERR-10210", "ERR-10199")
-def test_too_many_and_too_large_batches(pair: Pair) -> None:
+def test_too_many_or_too_large_batches_are_rejected(pair: Pair) -> None:
     """The 51st open batch of a stream is refused, and so is the 1,001st message of a batch."""
     many = [Message(str(number), "1") for number in range(52)]
     large = [Message("L", str(number)) for number in range(1, 1_003)]

@@ -114,7 +114,7 @@ def _read(requester: Requester, body: Body, times: dict[str, str]) -> list[bytes
     "STR-DIR-002", "STR-DIR-003", "STR-DIR-004", "STR-DIR-005", "STR-DIR-006", "STR-DIR-007", "STR-DIR-008",
     "STR-DIR-009", "STR-DIR-010", "STR-DIR-011", "STR-DIR-012", "STR-SEQ-006",
 )  # fmt: skip
-def test_direct_reads_are_answered_alike(servers: Servers, storage: str) -> None:
+def test_direct_get_responses_match_nats_server(servers: Servers, storage: str) -> None:
     """Every form of direct get gives the same messages, headers and final status."""
     requests = SINGLE + CONFLICTS + BATCHES + MANY
     read: list[list[list[bytes]]] = []

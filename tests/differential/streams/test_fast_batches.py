@@ -150,7 +150,9 @@ def whole_batches(draw: st.DrawFn) -> list[Step]:
 )  # fmt: skip
 @settings(max_examples=150, suppress_health_check=list(HealthCheck))
 @given(config=st.sampled_from(STREAMS), parts=st.lists(st.one_of(whole_batches(), st.lists(STEPS)), max_size=4))
-def test_any_fast_batches(pair: tuple[Player, Player], config: dict[str, object], parts: list[list[Step]]) -> None:
+def test_random_fast_batches_match_nats_server(
+    pair: tuple[Player, Player], config: dict[str, object], parts: list[list[Step]]
+) -> None:
     """For any messages in interleaved batches, both servers give the same responses and store the same data."""
     steps = [step for part in parts for step in part]
     there, here = (comparable(player.play(config, steps)) for player in pair)

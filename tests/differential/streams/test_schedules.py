@@ -129,7 +129,7 @@ def _publish(requester: Requester, subject: str, pairs: Headers, body: bytes = b
     "STR-SCH-001", "STR-SCH-002", "STR-SCH-003", "STR-SCH-004", "STR-SCH-008", "STR-CFG-034", "ERR-10188", "ERR-10189",
     "ERR-10190", "ERR-10191", "ERR-10192", "ERR-10203", "ERR-10212", "ERR-10223",
 )  # fmt: skip
-def test_schedules_are_taken_and_refused_alike(servers: Servers) -> None:
+def test_schedule_headers_are_validated_like_nats_server(servers: Servers) -> None:
     """Both servers accept or reject each schedule header, and store an accepted message identically."""
     reported: list[list[tuple[bytes, Json]]] = []
     with servers.pair(reuse=True) as pair, connected(pair) as both:
@@ -161,7 +161,7 @@ def _stored(requester: Requester, first: int, last: int) -> list[tuple[str, str,
 
 
 @pytest.mark.req("STR-SCH-005", "STR-SCH-006", "STR-SCH-008")
-def test_what_schedules_store_is_the_same(servers: Servers) -> None:
+def test_messages_fired_by_schedules_match_nats_server(servers: Servers) -> None:
     """Fired messages have the same payloads, sources, headers, TTLs and rollups. One-time schedules are removed."""
     kept: list[list[tuple[str, str, str]]] = []
     with servers.pair(reuse=True) as pair, connected(pair) as both:

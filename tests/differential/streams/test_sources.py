@@ -37,7 +37,9 @@ def remove_all(server: Requester) -> None:
 @pytest.mark.layouts(alternate=True)
 @pytest.mark.parametrize("scene", SCENES, ids=lambda scene: scene.__name__)
 @pytest.mark.long
-def test_copies(servers: Servers, both: list[Requester], scene: Callable[[Stage], None]) -> None:
+def test_mirror_and_source_contents_match_nats_server(
+    servers: Servers, both: list[Requester], scene: Callable[[Stage], None]
+) -> None:
     """Both servers end every scene with the same streams."""
     stages = [Stage(server) for server in both]
     for stage in stages:
@@ -54,13 +56,13 @@ def test_copies(servers: Servers, both: list[Requester], scene: Callable[[Stage]
 @pytest.mark.slow
 @pytest.mark.layouts("standalone", "cluster")
 @pytest.mark.req("STR-SRC-008")
-def test_copies_of_streams_that_were_made_anew(servers: Servers, both: list[Requester]) -> None:
+def test_mirrors_and_sources_detect_a_recreated_origin(servers: Servers, both: list[Requester]) -> None:
     """Both servers detect a recreated origin within half a minute."""
-    test_copies(servers, both, recreated_origins)
+    test_mirror_and_source_contents_match_nats_server(servers, both, recreated_origins)
 
 
 @pytest.mark.req("STR-API-020")
-def test_those_who_copy_count_as_consumers_of_the_account(servers: Servers, both: list[Requester]) -> None:
+def test_standalone_account_info_counts_mirror_and_source_consumers(servers: Servers, both: list[Requester]) -> None:
     """INFO counts the consumers of mirrors and sources, although the origin does not list them. A cluster does not."""
     counted: list[int] = []
     for server in both:
@@ -81,7 +83,7 @@ def test_those_who_copy_count_as_consumers_of_the_account(servers: Servers, both
 
 
 @pytest.mark.req("STR-SRC-012")
-def test_a_source_that_is_added_later(both: list[Requester]) -> None:
+def test_source_added_by_an_update_is_copied_in_full_by_refjs(both: list[Requester]) -> None:
     """refjs copies the whole source. nats-server copies only new messages if the stream has lost its first one."""
     for server, count in zip(both, (3, 2), strict=True):
         remove_all(server)

@@ -92,7 +92,7 @@ def _as_in_a_cluster(found: list[str]) -> list[str]:
 
 @pytest.mark.req("EVT-GEN-001", "EVT-GEN-004", "EVT-ADV-001", "EVT-ADV-002", "EVT-ADV-003", "EVT-ADV-009")
 @pytest.mark.layouts(ci="cluster")
-def test_streams_and_requests_are_told_alike(servers: Servers) -> None:
+def test_stream_and_api_audit_advisories_match_nats_server(servers: Servers) -> None:
     """Each request causes an audit event and each change an advisory, with the same type, fields and values."""
     with servers.pair() as pair:
         ours = events(pair.ours)
